@@ -11,6 +11,7 @@
 mod admit;
 mod around_call;
 mod call;
+mod decided;
 mod identify;
 mod market;
 mod person;

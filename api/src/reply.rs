@@ -24,6 +24,9 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         log(context, &error);
         if !context.is_probe {
             app.refused.note(context, &error);
+            if app.writes_decisions(base::clock::boot_us()) {
+                app.decisions.refused(context, &error);
+            }
         }
         let spent = context.is_codex.then(|| envelope::spent_for_codex(&error, context.arrival.id)).flatten();
         spent.unwrap_or_else(|| envelope::respond(&error, context.family, context.arrival.id))

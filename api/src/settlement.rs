@@ -20,6 +20,7 @@ use memchr::memmem;
 use std::sync::Arc;
 use std::time::Duration;
 use store::prices::Price;
+use store::usage::decisions::{Called, Decision, End};
 use store::usage::{Incomplete, Intent, Open, Settled, Status};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -104,6 +105,8 @@ pub(crate) struct CallTerms {
     pub(crate) trace: Option<CallTrace>,
     /// What is bought or sold with it.
     pub(crate) deal: Option<Deal>,
+    /// What admission decided; it is written down with its end.
+    pub(crate) decision: Option<Box<Decision>>,
 }
 
 /// A call that is running. Dropping it ends it: with what was counted where it streams, else as unknown. However it ends,
@@ -255,7 +258,7 @@ impl Call {
     }
 
     fn close(&mut self, ending: Ending) {
-        let Some(open) = self.open.take() else { return };
+        let Some(mut open) = self.open.take() else { return };
         if let Ending::Answered { http_status, .. } = ending {
             self.answered((200..300).contains(&http_status));
         }
@@ -283,9 +286,17 @@ impl Call {
         if let Some(trace) = self.terms.trace.take() {
             trace_end(trace, open.intent(), &target, ending, self.terms.streamed);
         }
+        let decision = self.terms.decision.take();
         if passed == Passed::Yes {
-            self.settle(open, admitted, ending);
+            self.settle(open, admitted, ending, decision);
             return;
+        }
+        // One that came too late to its gate asks again, and has a decision then.
+        if let Some(mut decision) = decision.filter(|_| passed == Passed::NotYet) {
+            let has_left =
+                matches!(ending, Ending::Cut { by: EndedBy::Client, .. } | Ending::Unknown { by: EndedBy::Client });
+            decision.facts.end = if has_left { End::Left } else { End::Unreached };
+            open.decided(decision);
         }
         // Dropping what was admitted and never sent gives all of it back.
         drop(admitted);
@@ -295,7 +306,7 @@ impl Call {
         }
     }
 
-    fn settle(&self, open: Open, admitted: Option<Admitted>, ending: Ending) {
+    fn settle(&self, mut open: Open, admitted: Option<Admitted>, ending: Ending, decision: Option<Box<Decision>>) {
         let terms = &self.terms;
         let (status, http_status, usage, charged) = match ending {
             Ending::Answered { http_status, usage } => (Status::Ok, http_status, usage, usage.total()),
@@ -340,6 +351,10 @@ impl Call {
         }
         self.metrics.upstream_took(&open.intent().target, settled.latency_us);
         let call = open.intent().call;
+        if let Some(mut decision) = decision {
+            decision.facts.end = called(&settled, used, open.intent());
+            open.decided(decision);
+        }
         if let Err(cause) = open.settle(&settled) {
             tracing::error!(request_id = %call.request, %cause, "the journal cannot be written; a restart charges the call in full");
         }
@@ -382,6 +397,19 @@ impl Drop for Call {
             Ending::Unknown { by: EndedBy::Client }
         });
     }
+}
+
+/// What the decision on a call says of its end.
+fn called(settled: &Settled, used: Spend, intent: &Intent) -> End {
+    End::Called(Called {
+        http_status: settled.http_status,
+        is_cut: settled.status != Status::Ok,
+        prompt_tokens: settled.prompt_tokens,
+        completion_tokens: settled.completion_tokens,
+        charged: used.into(),
+        took_us: settled.latency_us,
+        quotas: intent.counted.quotas,
+    })
 }
 
 /// What the span of a call says.

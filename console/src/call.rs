@@ -9,8 +9,8 @@ use crate::Console;
 use crate::admin::{Refused, part};
 use crate::door::{self, own_page};
 use crate::frame::{self, entries};
-use crate::question;
 use crate::written::{text, typed_count};
+use crate::{preview, question};
 use axum::RequestExt;
 use axum::extract::{Form, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -38,10 +38,15 @@ pub(crate) async fn call(State(console): State<Console>, request: Request) -> Re
         Ok(body) => body,
         Err(problem) => return Refused::invalid(problem).into_response(),
     };
-    if said("_sure").is_empty()
-        && let Some(question) = question::before(&admin, &method, &path, &body).await
-    {
-        return asked(&question, &fields, &back).into_response();
+    if said("_sure").is_empty() {
+        // What would have happened says more than how many calls there were.
+        let question = match preview::before(&admin, &method, &path, &body).await {
+            None => question::before(&admin, &method, &path, &body).await.map(|question| html! { p { (question) } }),
+            preview => preview,
+        };
+        if let Some(question) = question {
+            return asked(&question, &fields, &back).into_response();
+        }
     }
     let body = (method != Method::DELETE).then_some(Value::Object(body));
     match admin.call(method, &path, body.as_ref()).await {
@@ -100,13 +105,13 @@ fn typed(name: &str, kind: &str, value: &str) -> Result<Value, String> {
 }
 
 /// The question, with the form as it was.
-fn asked(question: &str, fields: &Fields, back: &str) -> impl IntoResponse {
+fn asked(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
     frame::bare(
         "Are you sure?",
         &html! {
             form.door method="post" action="/console/call" {
                 h1 { "Are you sure?" }
-                p { (question) }
+                (question)
                 @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
                 input type="hidden" name="_sure" value="yes";
                 div.row { button.main { "Yes, do it" } a.button href=(back) { "No, go back" } }

@@ -6,6 +6,7 @@ mod audit_words;
 mod call;
 mod changes;
 mod chart;
+mod damage;
 mod device;
 mod door;
 mod find;
@@ -19,10 +20,12 @@ mod money;
 mod now;
 mod people;
 mod playground;
+mod preview;
 mod question;
 mod requests;
 mod scope_page;
 mod sign_in;
+mod story;
 mod view;
 mod written;
 
@@ -137,6 +140,8 @@ pub(crate) async fn page(view: &View) -> Result<Page, Refused> {
         ["models", ..] => models::one(view, &parts[1..].join("/")).await,
         ["money"] => Ok(money::page(view).await),
         ["requests"] => Ok(requests::page(view).await),
+        ["requests", "advice"] => Ok(preview::advice(view).await),
+        ["requests", "damage"] => Ok(damage::page(view).await),
         ["requests", id] => Ok(requests::one(view, id).await),
         ["changes"] => Ok(changes::page(view).await),
         ["changes", "ledger"] => Ok(ledger::page(view).await),

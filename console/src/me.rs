@@ -1,13 +1,19 @@
 //! *Me*: what I used and what is left, which models I may ask and at which price, and my own keys.
 
+use crate::admin::part;
 use crate::frame::{Page, button, entries, field, form, table};
 use crate::scope_page::levels;
+use crate::story;
 use crate::view::View;
 use crate::written::{cost, count, text, time};
+use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 pub(crate) async fn page(view: &View) -> Page {
+    if let Some(asked) = view.asked("why") {
+        return why(view, asked).await;
+    }
     let me = view.admin.get("/me").await;
     let makes_keys = me["makes_keys"] == true;
     let keys = if makes_keys { view.admin.get("/me/keys").await } else { Value::Null };
@@ -24,7 +30,21 @@ pub(crate) async fn page(view: &View) -> Page {
         @if makes_keys { h2 { "Your keys" } (own_keys(view, &keys)) }
         h2 { "Models that you may ask" } (models(&me))
     };
-    Page::new("Me", live).with(html! { (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).every(10)
+    Page::new("Me", live).with(html! { section { h2 { "Why was a request refused, or slow?" } (story::search("/console/me", None)) } (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).every(10)
+}
+
+/// The story of a request of one's own; a lead sees those of the team by their ids.
+async fn why(view: &View, asked: &str) -> Page {
+    let path = match asked.contains("req_") {
+        true if view.is_lead() => format!("/why?id={}", part(asked)),
+        true => format!("/me/why?id={}", part(asked)),
+        false => format!("/me/why?at={}", part(asked)),
+    };
+    let live = match view.admin.call(Method::GET, &path, None).await {
+        Ok(told) => story::story(&told),
+        Err(refused) => html! { p.trouble { (refused.message) } },
+    };
+    Page::new("What became of a request", live).below(story::search("/console/me", Some(asked))).every(0)
 }
 
 fn used(used: &Value) -> Markup {

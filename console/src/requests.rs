@@ -2,8 +2,10 @@
 
 use crate::admin::part;
 use crate::frame::{Page, entries, table};
+use crate::story::story;
 use crate::view::View;
 use crate::written::{count, money, text, time, took};
+use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -39,6 +41,7 @@ pub(crate) async fn page(view: &View) -> Page {
             }
             button { "Find" }
         }
+        p { a href="/console/requests/advice" { "Advice on limits" } " · " a href="/console/requests/damage" { "Damage after a loop or a wrong limit" } }
     };
     // Earlier pages stay as they are.
     Page::new("Requests", live).below(search).every(if view.asked("after").is_some() { 0 } else { 3 })
@@ -72,7 +75,7 @@ fn refusals(found: &Value) -> Markup {
                 html! { (text(&one["status"])) },
                 html! { @if one["key"].is_null() { (text(&one["client"])) } @else { (text(&one["key"])) } },
                 html! { (text(&one["model"])) },
-                html! { (text(&one["message"])) },
+                html! { (text(&one["message"])) " " a href=(format!("/console/requests/{}", part(&text(&one["id"])))) { "Why?" } },
             ]
         })
         .collect();
@@ -83,6 +86,8 @@ fn refusals(found: &Value) -> Markup {
 pub(crate) async fn one(view: &View, id: &str) -> Page {
     let refusals_path = format!("/refusals?all_nodes=true&id={}", part(id));
     let calls_path = format!("/usage/{}", part(id));
+    let story_path = format!("/why?id={}", part(id));
+    let told = view.admin.call(Method::GET, &story_path, None).await.ok();
     let (made, refused) = tokio::join!(view.admin.see(&calls_path), view.admin.get(&refusals_path));
     let (found, trouble) = match made {
         Ok(found) => (found, None),
@@ -91,10 +96,10 @@ pub(crate) async fn one(view: &View, id: &str) -> Page {
     };
     let was_refused = entries(&refused, "refusals").next().is_some();
     let live = html! {
-        p { code { (id) } }
+        @if let Some(told) = &told { (story(told)) } @else { p { code { (id) } } }
         @if let Some(trouble) = trouble { p.trouble { (trouble) } }
-        @if was_refused { p.verdict { "The gateway refused it." } (refusals(&refused)) }
-        @else {
+        @if was_refused && told.is_none() { p.verdict { "The gateway refused it." } (refusals(&refused)) }
+        @else if told.is_none() || entries(&found, "calls").next().is_some() {
             h2 { "Calls that were made for it" }
             (table(&CALLS, &found, &calls(&found, "calls"), &html! {
                 "None is known. It still runs, or the id is not whole."
@@ -108,5 +113,6 @@ pub(crate) async fn one(view: &View, id: &str) -> Page {
             }
         }
     };
-    Page::new("What became of a request", live)
+    // What was decided does not change.
+    Page::new("What became of a request", live).every(if told.is_some() { 0 } else { 2 })
 }

@@ -2,6 +2,7 @@
 //! lease holder, waits, and wakes.
 
 mod left;
+mod met;
 mod pair;
 pub(crate) mod past;
 mod providers;

@@ -6,6 +6,7 @@ use crate::attempts::{Retries, RoutingPolicy};
 use crate::board::Board;
 use crate::body::BodyLimits;
 use crate::circuits::Circuits;
+use crate::decisions::Decisions;
 use crate::doubles::Doubles;
 use crate::known_findings::KnownFindings;
 use crate::marketplace::Marketplace;
@@ -128,6 +129,8 @@ pub struct App {
     pub traces: Traces,
     /// Requests that were refused lately.
     pub refused: RefusedRequests,
+    /// What was decided of requests, on its way to the journal.
+    pub decisions: Decisions,
     /// Calls that run.
     pub running: RunningCalls,
     /// What is wrong.
@@ -159,6 +162,7 @@ impl App {
             responses_config: config.responses.clone(),
             tool_loops: config.tool_loops.clone(),
             identity: parts.identity,
+            decisions: Decisions::new(parts.journal.clone(), config.usage.decisions_days > 0),
             journal: parts.journal,
             board: parts.board,
             firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
@@ -209,6 +213,11 @@ impl App {
                 }
             }
         })
+    }
+
+    /// Whether decisions are written down at this moment of the boot clock. Builds before the third release do not read a journal with them.
+    pub fn writes_decisions(&self, now_us: u64) -> bool {
+        self.decisions.are_written(now_us) && self.admission.has_release(3)
     }
 
     /// Sends the traces that wait, for a collector that answers.

@@ -58,7 +58,7 @@ fn respond_as(error: &Error, shape: &Shape, family: Family, id: RequestId) -> Re
 pub fn spent_for_codex(error: &Error, id: RequestId) -> Option<Response<Body>> {
     let spent = Some(shape(error)).filter(|shape| shape.is_final)?;
     let shape = Shape { status: StatusCode::TOO_MANY_REQUESTS, kind: "usage_limit_reached", ..spent };
-    let mut sentence = error.to_string().replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
+    let mut sentence = message(error, Family::Openai, id).replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
     sentence.get_mut(..1)?.make_ascii_uppercase();
     let mut response = respond_as(error, &shape, Family::Openai, id);
     response.headers_mut().insert("x-codex-promo-message", sentence.trim_end_matches('.').parse().ok()?);
@@ -228,7 +228,7 @@ fn refused(refusal: &Refusal) -> (StatusCode, &'static str, Option<&'static str>
 fn body(error: &Error, shape: &Shape, family: Family, id: RequestId) -> Value {
     let words = refusal::Words {
         status: shape.status.as_u16(),
-        message: &message(error, family),
+        message: &message(error, family, id),
         kind: shape.kind,
         param: shape.param.as_deref(),
         code: shape.code,
@@ -238,11 +238,13 @@ fn body(error: &Error, shape: &Shape, family: Family, id: RequestId) -> Value {
 }
 
 /// What is said. Agents make room by themselves when a conversation has become too long, if they read that in their vendor's words.
-fn message(error: &Error, family: Family) -> String {
+fn message(error: &Error, family: Family, id: RequestId) -> String {
     let words = match *error {
         Error::ContextLength { most, prompt, output, .. } => {
             FullContext { prompt: Some(prompt), output: Some(output), most: Some(most) }.in_words_of(family)
         }
+        // SDKs and chat servers show nothing but the sentence, and `gateway why` needs the id.
+        Error::Refused(_) => Some(format!("{error} (request {id})")),
         _ => None,
     };
     words.unwrap_or_else(|| error.to_string())

@@ -11,6 +11,7 @@ pub mod body;
 pub mod circuits;
 pub mod cloud;
 pub mod cores;
+pub mod decisions;
 pub mod doubles;
 pub mod download;
 pub mod envelope;

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::identity::{Caller, WrongTag};
 use store::usage::RequestId;
+use store::usage::decisions::Decision;
 
 /// When and as what a request came in. Stands in the request's extensions.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +49,8 @@ pub struct RequestContext {
     /// Whether it had to wait for capacity, rather than for the answer only.
     pub was_queued: bool,
     pub queue_position: Option<u32>,
+    /// What admission decided last, until a call or a refusal writes it down.
+    pub decision: Option<Box<Decision>>,
     pub quota_remaining: Option<u64>,
     /// Nano-USD left of the smallest budget.
     pub budget_remaining: Option<u64>,
@@ -97,6 +100,7 @@ impl RequestContext {
             wait: Duration::ZERO,
             was_queued: false,
             queue_position: None,
+            decision: None,
             quota_remaining: None,
             budget_remaining: None,
             session: None,

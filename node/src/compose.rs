@@ -26,6 +26,7 @@ use std::time::Duration;
 use store::config::{Http, NodeId, Secret};
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
+use store::usage::decisions::{KeptDecisions, keep_decisions};
 use store::usage::{Journal, JournalOptions, KeptDays, Shipper, keep_for};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -48,7 +49,7 @@ pub(crate) struct Node {
     journal: Journal,
     listener: TcpListener,
     http: Http,
-    kept: KeptDays,
+    kept: (KeptDays, KeptDecisions),
     responses_hours: u64,
     data: DataDir,
 }
@@ -166,7 +167,13 @@ impl Node {
             journal,
             listener,
             http: api.http,
-            kept: KeptDays { rows: api.usage.retention_days, sums: api.usage.sums_retention_days },
+            kept: (
+                KeptDays { rows: api.usage.retention_days, sums: api.usage.sums_retention_days },
+                KeptDecisions {
+                    days: api.usage.decisions_days,
+                    bytes: api.usage.decisions_max_mb.saturating_mul(1 << 20),
+                },
+            ),
             responses_hours: api.responses.retention_hours,
             data,
         })
@@ -194,7 +201,8 @@ impl Node {
         let findings = app.ship_findings(stop_shipping.clone());
         let shipper = async move { _ = tokio::join!(rows, findings) };
         let stopped = Box::pin(stop_accepting.clone().cancelled_owned());
-        tokio::spawn(keep_for(identity.database().clone(), kept, stop_shipping.clone()));
+        tokio::spawn(keep_for(identity.database().clone(), kept.0, stop_shipping.clone()));
+        tokio::spawn(keep_decisions(identity.database().clone(), kept.1, stop_shipping.clone()));
         let database = identity.database().clone();
         tokio::spawn(store::conversations::keep_responses_for(database, responses_hours, stop_shipping.clone()));
         let of_traces = app.clone();
@@ -256,6 +264,7 @@ impl Serving {
         if tokio::time::timeout(DATABASE_WAIT, self.app.flush_traces()).await.is_err() {
             tracing::warn!("the collector takes no traces now; the last ones are lost");
         }
+        self.app.decisions.write_counted();
         self.stop_shipping.cancel();
         match tokio::time::timeout(DATABASE_WAIT, &mut self.shipper).await {
             Ok(Ok(())) => {}

@@ -28,6 +28,9 @@ pub enum AdminError {
     /// Nothing of that name.
     #[error("{0} not found")]
     NotFound(String),
+    /// Nothing is known of it, and why that may be.
+    #[error("{0}")]
+    Unknown(String),
     /// No pool of the configuration has that name, so nothing would be routed to it.
     #[error("no pool of the configuration is called `{name}`{}", nearest.as_ref().map(|near| format!("; the nearest is `{near}`")).unwrap_or_default())]
     UnknownPool {
@@ -92,7 +95,9 @@ impl AdminError {
             Self::Unauthorized => (StatusCode::UNAUTHORIZED, "unauthorized", None),
             Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden", None),
             Self::Invalid { field, .. } => (StatusCode::BAD_REQUEST, "invalid", Some(field)),
-            Self::NotFound(_) | Self::UnknownPool { .. } => (StatusCode::NOT_FOUND, "not_found", None),
+            Self::NotFound(_) | Self::Unknown(_) | Self::UnknownPool { .. } => {
+                (StatusCode::NOT_FOUND, "not_found", None)
+            }
             Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", None),
             Self::TooLarge { field } => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", Some(field)),
             Self::Conflict { field, .. } => (StatusCode::CONFLICT, "conflict", Some(field)),

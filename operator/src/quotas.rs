@@ -75,13 +75,18 @@ impl QuotaLedger {
         delta: i64,
         by: &str,
     ) -> Result<(), AdminError> {
+        self.adjust_all(&[(limits, kind, delta)], by).await
+    }
+
+    /// The same of several quotas, in one entry of the log.
+    pub(crate) async fn adjust_all(&self, all: &[(TenantLimits, QuotaKind, i64)], by: &str) -> Result<(), AdminError> {
         if self.windows() == Windows::default() {
             // No node takes part yet: the first day would begin without it.
             return Err(AdminError::Unavailable("the ledger".to_owned()));
         }
-        let op = Op::AdjustQuota { limits, kind, delta, by: by.into() };
-        match self.leader.propose(vec![op]).await {
-            Ok(outcomes) if outcomes == [Outcome::Done] => Ok(()),
+        let ops = all.iter().map(|&(limits, kind, delta)| Op::AdjustQuota { limits, kind, delta, by: by.into() });
+        match self.leader.propose(ops.collect()).await {
+            Ok(outcomes) if outcomes.contains(&Outcome::Done) => Ok(()),
             Ok(_) => Err(AdminError::NotFound("quota".to_owned())),
             Err(Unproposed::Indeterminate) => {
                 Err(AdminError::Indeterminate("look at the quota before you try again".to_owned()))

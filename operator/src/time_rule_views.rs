@@ -121,9 +121,8 @@ pub(super) fn set_by(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap
     OF_POOLS.into_iter().filter_map(from).collect()
 }
 
-/// Has rules leave what a change sets of a pool, if they set anything of it.
-pub(super) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
-    let of = TimedSubject::Pool(pool.into());
+/// The values that a change sets of a pool, as rules by time know them.
+pub(crate) fn kinds_of(change: &PoolChange) -> Vec<TimedKind> {
     let is_set = |kind: TimedKind| match kind {
         TimedKind::Tokens => {
             [change.tokens_per_sec, change.tokens_per_min, change.burst_tokens].iter().any(Option::is_some)
@@ -133,7 +132,12 @@ pub(super) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option
         TimedKind::OutputTokens => change.output_tokens_per_min.is_some(),
         _ => change.concurrent.is_some(),
     };
-    let kinds: Vec<TimedKind> = OF_POOLS.into_iter().map(|(_, kind)| kind).filter(|kind| is_set(*kind)).collect();
+    OF_POOLS.into_iter().map(|(_, kind)| kind).filter(|kind| is_set(*kind)).collect()
+}
+
+/// Has rules leave what a change sets of a pool, if they set anything of it.
+pub(super) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
+    let (of, kinds) = (TimedSubject::Pool(pool.into()), kinds_of(change));
     let is_named = rules.rules().iter().flat_map(|rule| &rule.sets).any(|(subject, _)| *subject == of);
     let keep = change.keep == Some(true);
     let change = TimeRuleChange::Hold { of, kinds, keep, limits: None };

@@ -175,6 +175,23 @@ impl TimeRules {
 
     /// Puts a rule into the ledger; false where others have changed the rules since `version`.
     async fn put(&self, name: &str, rule: &config::TimeRule, version: u64, by: &str) -> Result<bool, AdminError> {
+        let (rule, limits) = self.for_ledger(name, rule).await?;
+        self.propose(TimeRuleChange::Set { rule, over: version, limits }, by).await
+    }
+
+    /// A rule as it would be after a change, which is not made.
+    pub(crate) async fn edited(&self, name: &str, edit: TimeRuleEdit) -> Result<TimeRule, AdminError> {
+        let now = self.with(|rules| text_of(rules, name)).and_then(|text| serde_json::from_str(&text).ok());
+        let rule = in_zone(edit.over(now.unwrap_or_default()), &self.0.zone);
+        Ok(self.for_ledger(name, &rule).await?.0)
+    }
+
+    /// A rule as the ledger takes it, with the limits of the tenants that it names.
+    async fn for_ledger(
+        &self,
+        name: &str,
+        rule: &config::TimeRule,
+    ) -> Result<(TimeRule, Vec<TenantLimits>), AdminError> {
         check_name(name).map_err(|problem| AdminError::invalid("rule", problem))?;
         let wrong = |wrong: Vec<(String, String)>| match wrong.into_iter().next() {
             Some((field, problem)) => AdminError::Invalid { field, problem },
@@ -200,9 +217,7 @@ impl TimeRules {
             };
             sets.extend(values.into_iter().map(|value| (of.clone(), value)));
         }
-        let rule = TimeRule { name: name.into(), text: text(rule).into(), sets };
-        let change = TimeRuleChange::Set { rule, over: version, limits };
-        self.propose(change, by).await
+        Ok((TimeRule { name: name.into(), text: text(rule).into(), sets }, limits))
     }
 
     async fn scope(&self, kind: ScopeKind, named: &str) -> Result<Scope, AdminError> {

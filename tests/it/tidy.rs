@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// Which of our crates each crate may build on.
-const LAYERS: [(&str, &[&str]); 18] = [
+const LAYERS: [(&str, &[&str]); 19] = [
     ("base", &[]),
     ("ledger", &[]),
     ("tokenizer", &[]),
@@ -20,9 +20,10 @@ const LAYERS: [(&str, &[&str]); 18] = [
     ("trade", &[]),
     ("net", &[]),
     ("store", &["base", "dialects", "ledger", "trade"]),
+    ("replay", &["ledger", "store"]),
     ("engine", &["base", "dialects", "firewall", "ledger", "net", "raft", "store", "trade"]),
     ("api", &["base", "dialects", "engine", "firewall", "ledger", "net", "raft", "store"]),
-    ("operator", &["base", "engine", "firewall", "ledger", "raft", "store"]),
+    ("operator", &["base", "engine", "firewall", "ledger", "raft", "replay", "store"]),
     ("console", &["base", "store"]),
     ("node", &["api", "base", "console", "engine", "net", "operator", "raft", "store"]),
     ("marketplace", &["base", "net", "store", "trade"]),

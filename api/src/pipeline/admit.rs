@@ -1,7 +1,7 @@
 //! The fourth step: the capacity that the request needs of its pool, its target and its caller.
 
+use super::decided::{self, Asking};
 use super::{Denied, ReadyRequest, RoutedRequest, market};
-use crate::counted_spend;
 use crate::quota_room::{self, Asker};
 use engine::admission::{Admitted, Ask, Path, Refusal};
 use engine::app::App;
@@ -20,6 +20,7 @@ pub(super) async fn admit(
     context: &mut RequestContext,
 ) -> Result<ReadyRequest, Denied> {
     let began_us = base::clock::boot_us();
+    let asking = Asking::begin(app, &routed.read, context, began_us);
     let admitted = loop {
         let asked = match app.marketplace.is_selling() && routed.read.caller.pass.is_none() {
             true => Box::pin(market::ask_with_room(app, &mut routed)).await,
@@ -34,6 +35,7 @@ pub(super) async fn admit(
             }
         }
     };
+    context.decision = asking.end(&routed, &admitted);
     if let Some(trace) = &context.trace {
         trace.did("queue", began_us);
     }
@@ -91,11 +93,7 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
 pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Admitted, Refusal> {
     let read = &mut routed.read;
     let (caller, now) = (&read.caller, Instant::now());
-    let spend = if app.admission.waits_for_providers() {
-        counted_spend::expected(read.fit.spend, read.fit.prompt_tokens, &read.fit.found.pool)
-    } else {
-        read.fit.spend
-    };
+    let spend = decided::spend(app, read);
     let wait_until = *read.wait_until.get_or_insert(now + read.max_wait);
     let request = Request {
         pool: PoolId::default(),

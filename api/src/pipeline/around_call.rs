@@ -165,6 +165,7 @@ pub(super) fn call_terms(
         findings: is_screened.then(|| Box::new(findings())),
         trace: context.trace.as_ref().map(|request| CallTrace::begin(request, read.asked.wire.operation())),
         deal: context.deal.clone(),
+        decision: None,
     }
 }
 

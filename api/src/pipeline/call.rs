@@ -2,7 +2,7 @@
 
 use super::around_call::{BrokenCall, await_first_words, await_whole, begins_by, call_terms, intent, terms};
 use super::verdict::{CallFacts, Came, Verdict, verdict};
-use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, market};
+use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided, market};
 use crate::outgoing::Outgoing;
 use crate::relay::{self, Terms};
 use crate::settlement::{Call, Ending};
@@ -136,7 +136,12 @@ async fn send(
     }
     let mut terms = terms(read, (wire, turned), context, deadline);
     terms.lasts = pool.streams_last.then(|| app.board.clone());
-    let call_terms = call_terms(app, read, chosen, cache_write_percent, context);
+    let mut call_terms = call_terms(app, read, chosen, cache_write_percent, context);
+    call_terms.decision = context.decision.take().map(|mut decision| {
+        (decision.head.terms.target, decision.head.terms.price) =
+            (Some(target.name.clone()), decided::price(&call_terms.price));
+        decision
+    });
     if let Some(trace) = &call_terms.trace {
         headers.insert(TRACEPARENT, trace.header());
     }

@@ -354,11 +354,7 @@ pub(super) async fn change(
     fields: &mut Fields,
 ) -> Result<KeyChange, AdminError> {
     let mut change = KeyChange { limits: fields.limits()?, ..KeyChange::default() };
-    if let Some(tier) = fields.text("tier")? {
-        let names = Tier::ALL.map(Tier::as_str).join(", ");
-        let tier = Tier::parse(&tier).ok_or_else(|| AdminError::invalid("tier", format!("must be one of {names}")))?;
-        change.tier = Some(tier);
-    }
+    change.tier = tier(fields)?;
     change.priority = priority(fields, "priority")?;
     change.ceiling = priority(fields, "priority_ceiling")?;
     if fields.has("scopes") {
@@ -436,6 +432,11 @@ async fn end_of(
     end.ok_or_else(|| AdminError::invalid("expires_on", "must be a day that is not over yet"))
 }
 
-fn priority(fields: &mut Fields, field: &str) -> Result<Option<Priority>, AdminError> {
+pub(super) fn tier(fields: &mut Fields) -> Result<Option<Tier>, AdminError> {
+    let wrong = || AdminError::invalid("tier", format!("must be one of {}", Tier::ALL.map(Tier::as_str).join(", ")));
+    fields.text("tier")?.map(|tier| Tier::parse(&tier).ok_or_else(wrong)).transpose()
+}
+
+pub(super) fn priority(fields: &mut Fields, field: &str) -> Result<Option<Priority>, AdminError> {
     Ok(fields.whole(field, 9)?.and_then(|level| u8::try_from(level).ok()).map(Priority))
 }

@@ -3,7 +3,7 @@
 
 use super::Admin;
 use super::quotas::{of_models, shown_use};
-use super::who::presented;
+use super::who::{caller, presented};
 use crate::error::{AdminError, json};
 use crate::quotas::QuotaUse;
 use axum::Router;
@@ -15,7 +15,7 @@ use ledger::model::{QuotaKind, Scope, ScopeKind};
 use serde_json::{Map, Value, json as value};
 use store::identity::{Caller, Size};
 use store::identity::{
-    Dollars, KeyRef, LIMITS, Limits, LookupError, ModelQuotas, OwnerRef, PayerError, Role, RouteGroup, TEAM_HEADER,
+    Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, Role, RouteGroup, TEAM_HEADER,
 };
 use store::usage::{By, Month, Only, usage_report};
 use store::written::{kind, moment};
@@ -30,10 +30,7 @@ async fn me(State(admin): State<Admin>, headers: HeaderMap) -> Result<Response, 
         let shown = value!({ "key": null, "admin": true, "limits": [], "models": models(&admin, |_| true) });
         return Ok(json(StatusCode::OK, &shown));
     }
-    let caller = admin.identity.lookup(presented).await.map_err(|error| match error {
-        LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
-        _ => AdminError::Unauthorized,
-    })?;
+    let caller = caller(&admin, &headers).await?;
     let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let paying = match (caller.people_by().and_then(text), caller.user.and_then(|_| text(TEAM_HEADER))) {
         (Some(person), _) => admin.identity.as_person(&caller, &person).await,

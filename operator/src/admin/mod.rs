@@ -1,11 +1,13 @@
 //! The admin routes: keys, users, teams, usage, pools and the cluster's state as JSON, behind an admin's key.
 
+mod advice;
 mod alerts;
 mod audit;
 mod bills;
 mod cluster;
 mod config;
 mod corrections;
+mod damage;
 mod database;
 mod devices;
 mod doctor;
@@ -26,6 +28,7 @@ mod own_keys;
 mod people;
 mod period;
 mod pools;
+mod preview;
 mod price_import;
 mod price_updates;
 mod prices;
@@ -41,11 +44,14 @@ mod target_keys;
 mod time_rules;
 mod usage;
 mod usage_report;
+mod when;
 mod who;
+mod why;
 
 use crate::capacity::Capacity;
 use crate::error::AdminError;
 use crate::quotas::QuotaLedger;
+use crate::replays::Replays;
 use crate::revocations::KeyLedger;
 use crate::sessions::SessionLedger;
 use crate::shared_settings::SharedSettings;
@@ -82,6 +88,7 @@ pub struct Admin {
     keys: KeyLedger,
     quotas: QuotaLedger,
     sessions: SessionLedger,
+    replays: Replays,
     /// What tokens cost.
     prices: Arc<PriceBook>,
     settings: SharedSettings,
@@ -126,6 +133,7 @@ impl Admin {
             key,
             identity,
             default_priority: config.scheduling.default_priority,
+            replays: Replays::new(app.clone(), capacity.quotas()),
             app,
             keys: capacity.keys(),
             quotas: capacity.quotas(),
@@ -222,6 +230,7 @@ pub fn router(admin: Admin) -> Router {
         .merge(litellm::router())
         .merge(me::router())
         .merge(own_keys::router())
+        .merge(why::router())
         .merge(sign_in::router())
         .merge(devices::router())
         .with_state(admin)

@@ -3,7 +3,7 @@
 use super::fields::{Fields, PathName};
 use super::keys::{self, Created, KeyView};
 use super::people::team_of;
-use super::who::{Who, presented};
+use super::who::{Who, caller};
 use super::{Admin, member_keys};
 use crate::error::{AdminError, json};
 use axum::Router;
@@ -15,8 +15,7 @@ use ledger::model::ScopeKind;
 use serde_json::json as value;
 use std::sync::Arc;
 use store::identity::{
-    Actor, Caller, Key, KeyChange, KeyRef, ListPage, LookupError, NewKey, Owner, OwnerChange, OwnerRef, Role,
-    RouteGroup,
+    Actor, Caller, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role, RouteGroup,
 };
 
 /// What people say of their own keys. All else is for those who lead the team.
@@ -38,11 +37,7 @@ pub(super) struct Person {
 
 impl Person {
     pub(super) async fn of(admin: &Admin, headers: &HeaderMap) -> Result<Self, AdminError> {
-        let presented = presented(headers).ok_or(AdminError::Unauthorized)?;
-        let caller = admin.identity.lookup(presented).await.map_err(|error| match error {
-            LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
-            _ => AdminError::Unauthorized,
-        })?;
+        let caller = caller(admin, headers).await?;
         let id = caller.user.filter(|_| caller.scopes.allows(RouteGroup::Own));
         let problem = "sign in first, in the console or with `gateway login`: this key cannot make others";
         let id = id.ok_or_else(|| AdminError::Forbidden(problem.to_owned()))?;

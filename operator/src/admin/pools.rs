@@ -64,7 +64,7 @@ fn mode(text: Option<String>) -> Result<Option<DegradedMode>, AdminError> {
     mode.map(Some).map_err(|_| AdminError::invalid("degraded_mode", "must be fail_closed, fair_share or fail_open"))
 }
 
-fn read(mut fields: Fields) -> Result<PoolChange, AdminError> {
+pub(super) fn read(mut fields: Fields) -> Result<PoolChange, AdminError> {
     let change = PoolChange {
         tokens_per_sec: fields.limit("tokens_per_sec")?,
         tokens_per_min: fields.limit("tokens_per_min")?,

@@ -33,7 +33,7 @@ pub(super) struct Tenant {
     pub(super) model_quotas: Vec<ModelQuotas>,
     pub(super) version: u64,
     /// Whose it is.
-    team: Option<[u8; 16]>,
+    pub(super) team: Option<[u8; 16]>,
 }
 
 /// Every scope of whose quotas the ledger knows some use; with `near` those that have used so many percent of one.

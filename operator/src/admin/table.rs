@@ -5,9 +5,9 @@ use super::people::{Teams, Users};
 use super::route::{Kind, Route, route};
 use super::who::require;
 use super::{
-    Admin, alerts, bills, cluster, config, corrections, database, doctor, events, extras, firewall, firewall_stats,
-    keys, marketplace, models, openapi, people, pools, price_import, price_updates, prices, profiles, quotas, routing,
-    sessions, spent_elsewhere, target_keys, time_rules, usage,
+    Admin, advice, alerts, bills, cluster, config, corrections, damage, database, doctor, events, extras, firewall,
+    firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import, price_updates, prices,
+    profiles, quotas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
 };
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -109,6 +109,8 @@ pub(super) fn routes() -> Vec<Route> {
         ("member_keys", Whole),
         ("regions", Texts),
     ];
+    const TIME: [(&str, Kind); 3] = [("last_s", Whole), ("from", Text), ("to", Text)];
+    let damaged = [&TIME[..], &[("limit", Text), ("key", Text)]].concat();
     let (version, keep) = (("version", Whole), ("keep", Flag));
     vec![
         route("get", "/keys", "list keys", get(keys::list)).lead().query(&[
@@ -421,6 +423,29 @@ pub(super) fn routes() -> Vec<Route> {
             get(doctor::activity),
         )
         .query(&[("all_nodes", Flag)]),
+        route(
+            "get",
+            "/why",
+            "what was decided of a request, and why: by its id, or by a key and a time",
+            get(why::story),
+        )
+        .lead()
+        .query(&[("id", Text), ("key", Text), ("at", Text)]),
+        route(
+            "post",
+            "/preview",
+            "what changes of limits would have done to recorded requests",
+            post(preview::preview),
+        )
+        .lead()
+        .body(&[&TIME[..], &[("changes", Objects), ("requests_max", Whole)]].concat())
+        .looks(),
+        route("get", "/advice", "limits that never bind or bind daily, and what would help", get(advice::advice))
+            .query(&[&TIME[..], &[("requests_max", Whole)]].concat()),
+        route("get", "/damage", "who was refused or charged under a limit", get(damage::show)).query(&damaged),
+        route("post", "/damage", "give back to open quotas what was charged under a limit", post(damage::repair))
+            .body(&damaged)
+            .noted(),
         route("get", "/telemetry", "what the makers of the gateway are told", get(cluster::telemetry)),
         route(
             "get",

@@ -26,7 +26,14 @@ pub(super) async fn set(
     who: Who,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let mut fields = Fields::of_body(request.into_body()).await?;
+    let edit = edit(Fields::of_body(request.into_body()).await?)?;
+    let view = admin.time_rules.set(&rule, edit, &who.actor.to_string()).await?;
+    tracing::info!(rule = view.name, by = %who.actor, "a rule by time was set");
+    Ok(json(StatusCode::OK, &view))
+}
+
+/// What a request says of a rule.
+pub(super) fn edit(mut fields: Fields) -> Result<TimeRuleEdit, AdminError> {
     let edit = TimeRuleEdit {
         days: if fields.has("days") { Some(fields.texts("days")?) } else { None },
         from: fields.text("from")?,
@@ -39,9 +46,7 @@ pub(super) async fn set(
         },
     };
     fields.done()?;
-    let view = admin.time_rules.set(&rule, edit, &who.actor.to_string()).await?;
-    tracing::info!(rule = view.name, by = %who.actor, "a rule by time was set");
-    Ok(json(StatusCode::OK, &view))
+    Ok(edit)
 }
 
 pub(super) async fn remove(

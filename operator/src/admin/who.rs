@@ -10,6 +10,7 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use ledger::model::ScopeKind;
+use std::sync::Arc;
 use store::identity::{Actor, Caller, Key, LookupError, Once, Owner, Role, RouteGroup};
 
 const ONCE_CHARS_MAX: usize = 255;
@@ -143,16 +144,21 @@ pub(super) fn presented(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| presented.trim())
 }
 
+/// Whoever has the key or the token of a request, which need not be an admin's.
+pub(super) async fn caller(admin: &Admin, headers: &HeaderMap) -> Result<Arc<Caller>, AdminError> {
+    let presented = presented(headers).ok_or(AdminError::Unauthorized)?;
+    admin.identity.lookup(presented).await.map_err(|error| match error {
+        LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
+        _ => AdminError::Unauthorized,
+    })
+}
+
 pub(super) async fn who(admin: &Admin, headers: &HeaderMap) -> Result<Who, AdminError> {
     let presented = presented(headers).ok_or(AdminError::Unauthorized)?;
     if admin.key.is(presented) {
         return Ok(Who { role: Role::RootAdmin, actor: Actor::root(), within: None });
     }
-    let caller = match admin.identity.lookup(presented).await {
-        Ok(caller) => caller,
-        Err(LookupError::StoresDown) => return Err(AdminError::Unavailable("the key store".to_owned())),
-        Err(_) => return Err(AdminError::Unauthorized),
-    };
+    let caller = caller(admin, headers).await?;
     match caller.role {
         Some(role) if role != Role::GatewayUser && caller.scopes.allows(RouteGroup::Admin) => {
             let within = (role == Role::TeamLead).then_some(caller.team);

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 /// Every table but those that say something of the database itself and those that migrations or triggers fill; in an order in which each may name rows of
 /// those before.
-const TABLES: [&str; 33] = [
+const TABLES: [&str; 35] = [
     "teams",
     "users",
     "more_teams",
@@ -46,6 +46,8 @@ const TABLES: [&str; 33] = [
     "closed_months",
     "monthly_reports",
     "usage_shipped",
+    "decision_pages",
+    "quota_repairs",
     "firewall_counts",
     "firewall_refusals",
     "firewall_writers",
@@ -292,6 +294,7 @@ impl Mover {
                 Ok(())
             }
             ("usage", _) => self.add_rows(from, to, "closed_months", "1 = 1").await,
+            ("damage", _) => self.add_rows(from, to, "quota_repairs", "1 = 1").await,
             // Something on top of a quota for a while changes the limits of whoever has it.
             ("quota", _) => {
                 let is_id = |id: &str| hex::decode(id).is_ok_and(|id| id.len() == 16);

@@ -6,9 +6,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// Tables that grow with use, as queries call them: in the view of keys by one letter or two.
-const GROWING: [&str; 23] = [
+const GROWING: [&str; 24] = [
     "api_keys",
     "audit_events",
+    "decision_pages",
     "earlier_secrets",
     "firewall_counts",
     "idempotency",

@@ -253,7 +253,7 @@ impl Row {
         self.get(column)
     }
 
-    pub(super) fn optional_blob(&self, column: &str) -> Result<Option<Vec<u8>>, sqlx::Error> {
+    pub(crate) fn optional_blob(&self, column: &str) -> Result<Option<Vec<u8>>, sqlx::Error> {
         self.get(column)
     }
 

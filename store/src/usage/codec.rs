@@ -5,12 +5,13 @@
 //! was written: what is bad before that mark is damage, what is bad after it may be a torn tail.
 
 use super::billed::Billed;
+use super::decisions::{Decision, FORM};
 use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
 use ledger::model::{Counted, Epoch, Incarnation, Priority, Windows};
 use std::sync::Arc;
 
 /// The newest; all before it are read. Version 1 had intents without their lease, version 2 no money and no windows, version 3 bits for
-/// 16 quotas, version 4 no sessions, version 5 no findings, version 6 neither tags nor quarters of an hour, version 7 neither ids of providers nor what a call was priced by.
+/// 16 quotas, version 4 no sessions, version 5 no findings, version 6 neither tags nor quarters of an hour, version 7 neither ids of providers, nor what a call was priced by, nor decisions.
 const VERSION: u8 = 8;
 /// What is written of a record with neither of these, so that the release before reads it.
 const VERSION_BEFORE: u8 = 7;
@@ -24,6 +25,7 @@ const KIND_HEADER: u8 = 0;
 const KIND_INTENT: u8 = 1;
 const KIND_SETTLED: u8 = 2;
 const KIND_VOID: u8 = 3;
+const KIND_DECISION: u8 = 4;
 
 /// What the journal holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +38,8 @@ pub(super) enum Record {
     Settled(Intent, Settled),
     /// A call was never made: it has no row.
     Void(CallId),
+    /// What was decided of a request.
+    Decision(Decision),
 }
 
 /// What stands at some place of a segment.
@@ -59,16 +63,23 @@ pub(super) enum Write<'a> {
     Intent(&'a Intent),
     Settled(&'a Intent, &'a Settled),
     Void(CallId),
+    Decision(&'a Decision),
 }
 
 /// Replaces `buffer` by one record.
 pub(super) fn encode(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
     buffer.clear();
+    append(buffer, write, synced);
+}
+
+/// Puts one record behind what is in `buffer`.
+pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
+    let begin = buffer.len();
     buffer.extend_from_slice(&[0; HEAD]);
     buffer.extend_from_slice(&synced.to_le_bytes());
     let has_newest =
         matches!(write, Write::Settled(_, settled) if settled.id_at_provider.is_some() || settled.billed.is_some());
-    buffer.push(if has_newest { VERSION } else { VERSION_BEFORE });
+    buffer.push(if has_newest || matches!(write, Write::Decision(_)) { VERSION } else { VERSION_BEFORE });
     match write {
         Write::Header { segment, boot_id } => {
             buffer.push(KIND_HEADER);
@@ -98,7 +109,12 @@ pub(super) fn encode(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
             buffer.push(KIND_VOID);
             put_call(buffer, call);
         }
+        Write::Decision(decision) => {
+            buffer.push(KIND_DECISION);
+            bincode::encode_into_std_write(decision, buffer, FORM).expect("memory takes all that is written to it");
+        }
     }
+    let buffer = &mut buffer[begin..];
     // Strings are cut, so that a record is far below 4 GiB.
     let length = u32::try_from(buffer.len() - HEAD).unwrap_or(u32::MAX);
     let crc = crc32fast::hash(&buffer[HEAD..]);
@@ -267,6 +283,11 @@ impl<'a> Fields<'a> {
             KIND_INTENT => Record::Intent(self.intent()?),
             KIND_SETTLED => Record::Settled(self.intent()?, self.settled()?),
             KIND_VOID => Record::Void(self.call()?),
+            KIND_DECISION if self.version >= 8 => {
+                let (decision, length) = bincode::decode_from_slice(self.rest, FORM).ok()?;
+                self.take(length)?;
+                Record::Decision(decision)
+            }
             _ => return None,
         })
     }
@@ -394,6 +415,7 @@ mod tests {
             Record::Settled(intent(4), unsure(Incomplete::Estimated)),
             Record::Settled(intent(2), Settled { status: Status::Lost, streamed: true, ..settled(u64::MAX) }),
             Record::Settled(intent(8), found),
+            Record::Decision(super::super::decisions::tests::refused(1, 7)),
         ]
     }
 
@@ -408,6 +430,7 @@ mod tests {
             Record::Intent(intent) => Write::Intent(intent),
             Record::Settled(intent, settled) => Write::Settled(intent, settled),
             Record::Void(call) => Write::Void(*call),
+            Record::Decision(decision) => Write::Decision(decision),
         };
         encode(&mut buffer, write, synced);
         buffer
@@ -456,6 +479,7 @@ mod tests {
         for record in samples() {
             let has_id =
                 matches!(&record, Record::Settled(_, end) if end.id_at_provider.is_some() || end.billed.is_some());
+            let has_id = has_id || matches!(record, Record::Decision(_));
             assert_eq!(bytes_of(&record)[HEAD + 8], if has_id { 8 } else { 7 }, "{record:?}");
         }
     }

@@ -1,6 +1,7 @@
 //! The journal as the rest of the node sees it.
 
 use super::codec::{Record, Write};
+use super::decisions::Decision;
 use super::position;
 use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
 use super::room::Room;
@@ -143,7 +144,16 @@ impl Journal {
     /// When the disk refuses; then the upstream must not be called.
     pub fn intent(&self, intent: Intent) -> io::Result<Open> {
         let segment = self.inner.writer.begin_call(Write::Intent(&intent))?;
-        Ok(Open { journal: self.clone(), intent, segment, ended: false })
+        Ok(Open { journal: self.clone(), intent, decision: None, segment, ended: false })
+    }
+
+    /// Writes down what was decided of a request for which nobody was called. Blocks for one `write(2)`.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn decided(&self, mut decision: Decision) -> io::Result<()> {
+        decision.cut_texts();
+        self.inner.writer.note(Write::Decision(&decision))
     }
 
     /// Hears of calls to come whose provider says more than can be.
@@ -191,7 +201,7 @@ impl Journal {
     pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
         let Some((_, segment)) = self.left().get(&intent.call).cloned() else { return Ok(()) };
         let lost = unfinished(Status::Lost, intent, 0);
-        self.inner.writer.end_call(Write::Settled(intent, &lost), segment)?;
+        self.inner.writer.end_call(Write::Settled(intent, &lost), None, segment)?;
         self.left().remove(&intent.call);
         Ok(())
     }
@@ -294,6 +304,7 @@ impl Drop for Inner {
 pub struct Open {
     journal: Journal,
     intent: Intent,
+    decision: Option<Box<Decision>>,
     segment: u64,
     ended: bool,
 }
@@ -302,6 +313,12 @@ impl Open {
     /// What was written down.
     pub fn intent(&self) -> &Intent {
         &self.intent
+    }
+
+    /// Has what was decided of the call written with its end, in the same `write(2)`.
+    pub fn decided(&mut self, mut decision: Box<Decision>) {
+        decision.cut_texts();
+        self.decision = Some(decision);
     }
 
     /// Writes down what the call really used. Blocks for one `write(2)`; to be called before the reply's last byte.
@@ -322,7 +339,7 @@ impl Open {
     /// When the disk refuses; a restart then charges the call in full.
     pub fn void(mut self) -> io::Result<()> {
         self.ended = true;
-        self.journal.inner.writer.end_call(Write::Void(self.intent.call), self.segment)
+        self.journal.inner.writer.end_call(Write::Void(self.intent.call), self.decision.as_deref(), self.segment)
     }
 
     /// Leaves the call as a killed process would: for tests of what the next start makes of it.
@@ -332,7 +349,11 @@ impl Open {
 
     fn end(&mut self, settled: &Settled) -> io::Result<()> {
         self.ended = true;
-        self.journal.inner.writer.end_call(Write::Settled(&self.intent, settled), self.segment)
+        self.journal.inner.writer.end_call(
+            Write::Settled(&self.intent, settled),
+            self.decision.as_deref(),
+            self.segment,
+        )
     }
 }
 

@@ -9,6 +9,7 @@ mod billed;
 mod closing;
 mod codec;
 mod days;
+pub mod decisions;
 mod elsewhere;
 mod journal;
 mod month;

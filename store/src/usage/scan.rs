@@ -84,6 +84,7 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
             Some((Record::Void(call), _)) if offset > 0 => {
                 scan.open.remove(&call);
             }
+            Some((Record::Decision(_), _)) if offset > 0 => {}
             Some(_) => {
                 return Err(JournalError::damaged(
                     reader.path(),

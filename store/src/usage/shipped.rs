@@ -16,7 +16,7 @@ use std::path::Path;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct JournalId {
     id: [u8; 16],
-    node: u64,
+    pub(super) node: u64,
 }
 
 /// Where a journal's own id stands, in its folder.

@@ -1,9 +1,10 @@
-//! Carries ended calls from the journal to the database, each once, however often either of them fails.
+//! Carries ended calls, and what was decided of requests, from the journal to the database, each once, however often either of them fails.
 //!
 //! A database that comes back from an older dump gets again what it lacks, as far as the journal reaches; what that has
 //! no more is noted as a gap.
 
 use super::codec::Record;
+use super::decisions::{self, Decision, LooseSlots};
 use super::journal::Journal;
 use super::position;
 use super::record::{Intent, Settled};
@@ -52,6 +53,8 @@ pub struct Shipper {
     /// Stands at `at`; none when it has to be opened first.
     reader: Option<Reader>,
     batch: Vec<(Intent, Settled)>,
+    decisions: Vec<Decision>,
+    loose: LooseSlots,
     tags: TagLimit,
 }
 
@@ -60,8 +63,8 @@ impl Shipper {
     pub fn new(journal: Journal, database: Database) -> Self {
         let at = position::load(journal.writer().dir());
         let batch = Vec::new();
-        let tags = TagLimit::default();
-        Self { journal, database, at, in_database: None, looked_us: None, reader: None, batch, tags }
+        let (decisions, loose, tags) = (Vec::new(), LooseSlots::default(), TagLimit::default());
+        Self { journal, database, at, in_database: None, looked_us: None, reader: None, batch, decisions, loose, tags }
     }
 
     /// Ships until `stop`, and then what is there still, unless the database is down.
@@ -96,6 +99,8 @@ impl Shipper {
         let shipped = self.ship_on().await;
         if shipped.is_err() {
             self.looked_us = None;
+        } else {
+            self.loose.merge(&self.database, self.journal.id().node, now).await;
         }
         shipped
     }
@@ -149,12 +154,17 @@ impl Shipper {
         while self.at < end {
             // Taken out, so that after a failure, or when this future is dropped, reading begins at `at` again.
             let (next, reader) = self.read(end)?;
-            if !self.batch.is_empty() {
-                let mut change = rows::begin_with(&self.database, &mut self.batch).await?;
+            if !self.batch.is_empty() || !self.decisions.is_empty() {
+                let mut change = match self.batch.is_empty() {
+                    true => self.database.begin().await?,
+                    false => rows::begin_with(&self.database, &mut self.batch).await?,
+                };
+                let added = decisions::add_decisions(&mut change, self.journal.id().node, &self.decisions).await?;
                 if !shipped::advance(&mut change, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::WentBack);
                 }
                 change.commit().await?;
+                self.loose.note(added, boot_us());
                 self.in_database = Some(next);
                 #[cfg(feature = "sabotage")]
                 self.repeat().await?;
@@ -171,17 +181,19 @@ impl Shipper {
     /// Reads a batch; says where it ends, and what goes on reading there.
     fn read(&mut self, end: Position) -> Result<(Position, Option<Reader>), JournalError> {
         self.batch.clear();
+        self.decisions.clear();
         let mut reader = match self.reader.take() {
             Some(reader) => reader,
             None => self.open()?,
         };
         let limit = if self.at.segment == end.segment { end.offset } else { reader.length()? };
-        while self.batch.len() < BATCH_MAX {
+        while self.batch.len().max(self.decisions.len()) < BATCH_MAX {
             match reader.next(limit)? {
                 Some((Record::Settled(mut intent, settled), _)) => {
                     self.tags.hold(&mut intent);
                     self.batch.push((intent, settled));
                 }
+                Some((Record::Decision(decision), _)) => self.decisions.push(decision),
                 Some(_) => {}
                 None if self.at.segment == end.segment => break,
                 None => return Ok((Position { segment: self.at.segment + 1, offset: 0 }, None)),

@@ -4,6 +4,7 @@
 //! in the last sync interval; the ledger then charges everything outstanding in full.
 
 use super::codec::{self, Write};
+use super::decisions::Decision;
 use super::journal::JournalOptions;
 use super::segment::{self, JournalError, Position};
 use base::clock::boot_us;
@@ -88,33 +89,39 @@ impl Writer {
     /// Writes an intent; says in which segment.
     pub(super) fn begin_call(&self, write: Write<'_>) -> io::Result<u64> {
         let mut state = self.lock();
-        self.append(&mut state, write)?;
+        self.append(&mut state, write, None)?;
         let segment = state.at.segment;
         state.count(segment, 1);
         Ok(segment)
     }
 
-    /// Writes the end of a call whose intent is in `segment`.
-    pub(super) fn end_call(&self, write: Write<'_>, segment: u64) -> io::Result<()> {
+    /// Writes the end of a call whose intent is in `segment`, and with it what was decided of the call.
+    pub(super) fn end_call(&self, write: Write<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
         let mut state = self.lock();
-        self.append(&mut state, write)?;
+        self.append(&mut state, write, decision)?;
         state.count(segment, -1);
         Ok(())
     }
 
     /// Writes a record that is neither.
     pub(super) fn note(&self, write: Write<'_>) -> io::Result<()> {
-        self.append(&mut self.lock(), write)
+        self.append(&mut self.lock(), write, None)
     }
 
-    fn append(&self, state: &mut State, write: Write<'_>) -> io::Result<()> {
+    fn append(&self, state: &mut State, write: Write<'_>, decision: Option<&Decision>) -> io::Result<()> {
         if state.failed {
             return Err(io::Error::other("the usage journal failed before"));
         }
-        codec::encode(&mut state.buffer, write, state.synced);
+        let encode = |state: &mut State| {
+            codec::encode(&mut state.buffer, write, state.synced);
+            if let Some(decision) = decision {
+                codec::append(&mut state.buffer, Write::Decision(decision), state.synced);
+            }
+        };
+        encode(state);
         if state.at.offset + state.buffer.len() as u64 > self.segment_bytes {
             self.rotate(state)?;
-            codec::encode(&mut state.buffer, write, state.synced);
+            encode(state);
         }
         if let Err(error) = (&*state.file).write_all(&state.buffer) {
             // A part of the record may be there; nothing may be written behind it.

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Where `gatewayd dev` keeps its keys, seen from the working directory.
@@ -132,6 +133,8 @@ pub(super) struct Client {
     endpoints: Endpoints,
     admin_key: Option<String>,
     timeout: Duration,
+    /// Where the first call that would change something is put, instead of being sent.
+    kept: Option<Arc<OnceLock<Value>>>,
 }
 
 impl Client {
@@ -142,7 +145,7 @@ impl Client {
         let http = http.no_proxy().connect_timeout(timeout).build().map_err(|error| failed(error.to_string()))?;
         // Out of a file or a mounted secret it comes with a line break.
         let admin_key = admin_key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
-        Ok(Self { http, endpoints, admin_key, timeout })
+        Ok(Self { http, endpoints, admin_key, timeout, kept: None })
     }
 
     /// Its endpoints, for messages.
@@ -163,6 +166,12 @@ impl Client {
     /// The same, which waits at least so long for an answer.
     pub(super) fn patient(&self, timeout: Duration) -> Self {
         Self { timeout: self.timeout.max(timeout), ..self.clone() }
+    }
+
+    /// The same, which changes nothing: it keeps the first call that would, as a preview takes it, and fails.
+    pub(super) fn keeping_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
+        let kept = Arc::new(OnceLock::new());
+        (Self { kept: Some(kept.clone()), ..self.clone() }, kept)
     }
 
     /// Reads all pages of a list, which stands in each under `name`.
@@ -249,6 +258,11 @@ impl Client {
     /// Tries one endpoint after the other until one takes the connection, and can do what is asked: a node may be cut off from the
     /// others. A call that may have been done is never sent again.
     async fn send(&self, call: Call<'_>) -> Result<Response, Failure> {
+        if let Some(kept) = self.kept.as_ref().filter(|_| call.method != Method::GET) {
+            let path: String = call.path.iter().map(|part| format!("/{}", part.replace('%', "%25"))).collect();
+            kept.get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
+            return Err(Failure::Refused("nothing was changed".to_owned()));
+        }
         let key = self.admin_key.as_deref().ok_or_else(|| {
             Failure::NotAllowed("no admin key: give --admin-key or set TOKLIGENCE_ADMIN_KEY".to_owned())
         })?;

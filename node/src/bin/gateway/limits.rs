@@ -125,12 +125,23 @@ fn soft_quota(text: &str) -> Result<&'static str, String> {
 
 /// A limit, or `none`. One of 0 would read like "nothing at all" and mean "no limit".
 fn limit(text: &str) -> Result<u64, String> {
-    match text.parse() {
+    match count(text) {
         _ if text == "none" => Ok(0),
         Ok(0) => Err("must be above 0; without a limit, leave the option out, or say none".to_owned()),
         Ok(limit) => Ok(limit),
-        Err(_) => Err("must be a whole number above 0, or none".to_owned()),
+        Err(_) => Err("must be a whole number above 0, as 500, 20k or 2M, or none".to_owned()),
     }
+}
+
+/// A whole number, also in thousands or millions: `20k`, `1.5M`.
+pub(super) fn count(text: &str) -> Result<u64, String> {
+    let units = [('k', 3), ('K', 3), ('M', 6)];
+    let (number, zeros) =
+        units.into_iter().find_map(|(unit, zeros)| Some((text.strip_suffix(unit)?, zeros))).unwrap_or((text, 0));
+    let (whole, part) = number.split_once('.').filter(|_| zeros > 0).unwrap_or((number, ""));
+    // `1.500k` is 1,500 to some and 1,500,000 to others.
+    let digits = (!whole.is_empty() && part.len() < 3).then(|| format!("{whole}{part:0<zeros$}"));
+    digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| "must be a whole number, as 500, 20k or 2M".to_owned())
 }
 
 /// Dollars in billionths, exactly; `none` is no budget.
@@ -153,6 +164,14 @@ mod tests {
         assert_eq!(nano_usd("none"), Ok(0));
         for wrong in ["", ".", "0", "-1", "1e3", "1.0000000001", "1.2.3"] {
             assert!(nano_usd(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn thousands_and_millions_have_a_letter() {
+        assert_eq!(["0", "+7", "20k", "2M", "1.25M"].map(count), [0, 7, 20_000, 2_000_000, 1_250_000].map(Ok));
+        for wrong in ["", "M", "2m", "1.5", "1.500k", "1,5k", "-1k", "1.-1k", "99999999999999999M"] {
+            assert!(count(wrong).is_err(), "{wrong}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! `gateway`: the command line, from the arguments to the exit code. It speaks the admin routes' JSON over HTTP and
 //! holds no rule of its own.
 
+mod advise;
 mod alerts;
 mod bench;
 mod circuit;
@@ -8,6 +9,7 @@ mod client;
 mod cluster;
 mod config;
 mod corrections;
+mod damage;
 mod database;
 mod describe;
 mod doctor;
@@ -25,9 +27,11 @@ mod model;
 mod output;
 mod people;
 mod pool;
+mod preview;
 mod price;
 mod profile;
 mod quota;
+mod recorded_time;
 mod session;
 mod sheet;
 mod target;
@@ -36,6 +40,7 @@ mod time_rule;
 mod top;
 mod usage;
 mod who_may;
+mod why;
 
 use bench::BenchArgs;
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
@@ -223,6 +228,14 @@ enum Run {
     Me(me::MeArgs),
     /// List requests that were refused, the latest first, and why.
     Refusals(doctor::RefusalsArgs),
+    /// Say why a request was refused or had to wait, and who held its limit; also days later.
+    Why(why::WhyArgs),
+    /// Say what a change of limits would have done to the requests of the last seven days, without making it.
+    Preview(preview::PreviewArgs),
+    /// Name limits that never bind or bind daily, who waits behind whom, and what would help, by the last seven days.
+    Advise(recorded_time::RecordedTime),
+    /// Say who was refused or charged under a limit, after a loop or a wrong one; give budgets back.
+    Damage(damage::DamageArgs),
     /// List who changed what, the latest first.
     Audit(doctor::AuditArgs),
     /// What the gateway tells its makers: nothing, unless you agree.
@@ -363,6 +376,17 @@ async fn run(command: Command) -> Result<(), Failure> {
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
         Run::Refusals(args) => args.run(&context(endpoints)?).await,
+        Run::Why(mut args) => {
+            let mut context = context(endpoints.clone())?;
+            let own = args.api_key.take().filter(|_| context.client.admin_key().is_none());
+            if own.is_some() {
+                context.client = Client::new(endpoints, own.clone(), timeout)?;
+            }
+            args.run(&context, own.is_some()).await
+        }
+        Run::Preview(args) => args.run(&context(endpoints)?).await,
+        Run::Advise(time) => advise::run(&context(endpoints)?, &time).await,
+        Run::Damage(args) => args.run(&context(endpoints)?).await,
         Run::Audit(args) => args.run(&context(endpoints)?).await,
         Run::Telemetry { run } => run.run(&context(endpoints)?).await,
         Run::Marketplace { run } => run.run(&context(endpoints)?).await,

@@ -3,6 +3,7 @@
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
+use super::limits::count;
 use super::output::{number, table};
 use clap::{Args, Subcommand};
 use operator::{PoolChange, PoolView};
@@ -31,34 +32,34 @@ pub(super) enum PoolCommand {
 #[group(required = true, multiple = true)]
 pub(super) struct Limits {
     /// Tokens each second.
-    #[arg(long, value_name = "N", conflicts_with = "tokens_per_min")]
+    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "tokens_per_min")]
     tokens_per_sec: Option<u64>,
     /// Tokens each minute.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     tokens_per_min: Option<u64>,
     /// Tokens of prompts each minute, for providers that limit these apart.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     input_tokens_per_min: Option<u64>,
     /// Tokens of answers each minute.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     output_tokens_per_min: Option<u64>,
     /// Requests each second.
-    #[arg(long, value_name = "N", conflicts_with = "rpm")]
+    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "rpm")]
     rps: Option<u64>,
     /// Requests each minute.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     rpm: Option<u64>,
     /// Requests in flight.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     concurrent: Option<u64>,
     /// Tokens of prompt and answer together.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     context: Option<u64>,
     /// Tokens that may be saved up; 0: four seconds of rate.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     burst_tokens: Option<u64>,
     /// Requests that may be saved up; 0: one second of rate.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = count)]
     burst_requests: Option<u64>,
     /// How nodes go on without contact to a majority: fail_closed, fair_share or fail_open.
     #[arg(long, value_name = "MODE", value_parser = mode)]

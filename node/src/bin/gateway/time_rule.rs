@@ -50,7 +50,7 @@ fn setting(text: &str) -> Result<(String, String, Value), String> {
     let wrong = || "must be like gpt-4.max_rpm=600 or key:batch.tpm=50000".to_owned();
     let (place, value) = text.rsplit_once('=').ok_or_else(wrong)?;
     let (of, key) = place.rsplit_once('.').filter(|(of, key)| !of.is_empty() && !key.is_empty()).ok_or_else(wrong)?;
-    let value = value.parse::<u64>().map_or_else(|_| Value::from(value), Value::from);
+    let value = super::limits::count(value).map_or_else(|_| Value::from(value), Value::from);
     Ok((of.to_owned(), key.to_owned(), value))
 }
 

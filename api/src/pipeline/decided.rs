@@ -1,0 +1,124 @@
+//! The record of what admission decided: begun before a request asks, and written with the end of its call, with its refusal, or when its
+//! client leaves.
+
+use super::{ReadRequest, RoutedRequest};
+use crate::counted_spend;
+use engine::admission::{Admitted, Path, Refusal};
+use engine::app::App;
+use engine::decisions::who;
+use engine::request_context::RequestContext;
+use engine::routing::typical_output;
+use ledger::model::{QuotaWindow, Spend};
+use std::sync::Arc;
+use std::time::Duration;
+use store::prices::Price;
+use store::usage::decisions::{Decision, End, Facts, Head, Size, Terms, Wait, Waited};
+
+/// A refusal of a caller's own limit that took longer has waited for what others hold.
+const ROUND_US_MAX: u64 = 100_000;
+
+/// A request that asks for capacity. Dropping it before the decision writes down that its client has left.
+pub(super) struct Asking<'a> {
+    app: &'a App,
+    began_us: u64,
+    /// None where decisions are not written.
+    decision: Option<Box<Decision>>,
+}
+
+impl<'a> Asking<'a> {
+    pub(super) fn begin(app: &'a App, read: &ReadRequest, context: &RequestContext, began_us: u64) -> Self {
+        let decision = app.writes_decisions(began_us).then(|| {
+            let (fit, caller) = (&read.fit, &read.caller);
+            let terms = Terms {
+                model: Some(fit.model.clone()),
+                pool: Some(fit.found.pool.label.clone()),
+                target: None,
+                priority: read.priority.0,
+                chose_priority: read.priority != app.timed_priorities.of(caller).unwrap_or(caller.priority),
+                wait_ms_max: micros(read.max_wait) / 1_000,
+                price: price(&fit.price),
+            };
+            Box::new(Decision {
+                head: Head { who: who(caller), terms, limit: None, refusal: None },
+                request: context.arrival.id.0,
+                call: read.attempts.calls,
+                at_us: base::clock::wall_us(),
+                facts: Facts { size: Some(size(app, read)), wait: Wait::default(), end: End::Left },
+            })
+        });
+        Self { app, began_us, decision }
+    }
+
+    /// The decision, whose end is yet to come.
+    pub(super) fn end(mut self, routed: &RoutedRequest, outcome: &Result<Admitted, Refusal>) -> Option<Box<Decision>> {
+        let (mut decision, admission) = (self.decision.take()?, &self.app.admission);
+        if outcome.as_ref().is_ok_and(|admitted| admitted.path == Path::Local) {
+            return Some(decision);
+        }
+        let us = base::clock::boot_us().saturating_sub(self.began_us);
+        let pools = || -> Vec<Arc<str>> {
+            [routed.read.fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
+        };
+        let (mut for_what, mut position) = (Waited::Leader, 0);
+        match outcome {
+            Ok(admitted) if admitted.path == Path::Queued => {
+                (for_what, position) = (Waited::Capacity, admitted.queue_position.unwrap_or(0));
+                decision.head.limit = admission.limit_of_pools(&pools(), None).map(Box::new);
+            }
+            // What a quota made it wait is not in the time of its last admission.
+            Ok(admitted) if us > micros(admitted.wait) + ROUND_US_MAX => for_what = Waited::Capacity,
+            Ok(_) => {}
+            Err(refusal) => {
+                if us > ROUND_US_MAX || matches!(refusal, Refusal::QueueTimeout { .. }) {
+                    for_what = Waited::Capacity;
+                }
+                if let Some((limit, stood)) = admission.limit_behind(refusal, &pools(), &routed.read.fit.tenants) {
+                    (decision.head.limit, decision.facts.end) = (Some(Box::new(limit)), End::Refused(stood));
+                }
+            }
+        }
+        decision.facts.wait = Wait { for_what, us, position };
+        Some(decision)
+    }
+}
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        let Some(mut decision) = self.decision.take() else { return };
+        let us = base::clock::boot_us().saturating_sub(self.began_us);
+        decision.facts.wait = Wait { for_what: Waited::Capacity, us, position: 0 };
+        decision.head.limit =
+            self.app.admission.limit_of_pools(decision.head.terms.pool.as_slice(), None).map(Box::new);
+        self.app.decisions.left(*decision);
+    }
+}
+
+/// What a request takes of the limits as it is.
+pub(super) fn spend(app: &App, read: &ReadRequest) -> Spend {
+    if app.admission.waits_for_providers() {
+        counted_spend::expected(read.fit.spend, read.fit.prompt_tokens, &read.fit.found.pool)
+    } else {
+        read.fit.spend
+    }
+}
+
+fn size(app: &App, read: &ReadRequest) -> Size {
+    let fit = &read.fit;
+    let least = fit.beside_thoughts(typical_output::FIRST);
+    Size {
+        prompt_tokens: fit.prompt_tokens,
+        reserved: spend(app, read).into(),
+        expected_nano_usd: fit.expected().cost_nano_usd,
+        least_tokens: fit.needs(QuotaWindow::Day.tokens(), least),
+        least_nano_usd: fit.needs(QuotaWindow::Day.money(), least),
+    }
+}
+
+/// What a record says of a price.
+pub(super) fn price(price: &Price) -> Option<[u64; 2]> {
+    price.is_known().then_some([price.input_nano_usd_per_1k, price.output_nano_usd_per_1k])
+}
+
+fn micros(span: Duration) -> u64 {
+    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+}

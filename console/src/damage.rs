@@ -1,0 +1,63 @@
+//! *Damage*: who was refused or charged under one limit in some time, with a button that gives budgets back.
+
+use crate::admin::part;
+use crate::frame::{Page, button, entries, table};
+use crate::view::View;
+use crate::written::{count, money, text, time};
+use http::Method;
+use maud::{Markup, html};
+use serde_json::Value;
+
+const FIELDS: [(&str, &str, &str); 4] = [
+    ("limit", "Limit of", "a model, or team:search"),
+    ("from", "From", "yesterday at 22:00"),
+    ("to", "Until before", "now"),
+    ("key", "Give back this key's alone", "its name"),
+];
+
+pub(crate) async fn page(view: &View) -> Page {
+    let search = html! {
+        form.row method="get" action="/console/requests/damage" data-plain {
+            @for (name, label, hint) in FIELDS { label { (label) input name=(name) placeholder=(hint) value=[view.asked(name)]; } }
+            button { "Show" }
+        }
+    };
+    let asked = FIELDS.iter().filter_map(|(name, ..)| Some(format!("{name}={}", part(view.asked(name)?))));
+    let live = match view.asked("limit") {
+        None => html! { p.quiet { "After a loop or a wrong limit: say whose limit it was, and since when." } },
+        Some(limit) => {
+            match view.admin.call(Method::GET, &format!("/damage?{}", asked.collect::<Vec<_>>().join("&")), None).await
+            {
+                Ok(damage) => shown(view, limit, &damage),
+                Err(refused) => html! { p.trouble { (refused.message) } },
+            }
+        }
+    };
+    Page::new("Damage", live).below(search).every(0)
+}
+
+fn shown(view: &View, limit: &str, damage: &Value) -> Markup {
+    let key = |one: &Value| {
+        let of = |field: &str| one[field].as_u64().unwrap_or(0);
+        let numbers = ["refused", "calls", "tokens"].map(|field| html! { (count(of(field))) });
+        [html! { (text(&one["key"])) }]
+            .into_iter()
+            .chain(numbers)
+            .chain([html! { (money(of("cost_nano_usd"))) }])
+            .collect()
+    };
+    let quota = |one: &Value| {
+        [&one["limit"]["of"], &one["limit"]["in_words"], &one["in_words"]].map(|cell| html! { (text(cell)) }).to_vec()
+    };
+    let (keys, quotas): (Vec<Vec<Markup>>, Vec<_>) =
+        (entries(damage, "keys").map(key).collect(), entries(damage, "gives_back").map(quota).collect());
+    let [from, to] = ["from", "to"].map(|field| text(&damage[field]));
+    let fields = [("limit", limit), ("from", &from), ("to", &to), ("key", view.asked("key").unwrap_or_default())];
+    html! {
+        p { "From " (time(&damage["from"])) " until " (time(&damage["to"])) ". " (text(&damage["summary"])) }
+        (table(&["Key", "Refused", "Calls", "Tokens", "Cost"], damage, &keys, &html! {}))
+        h2 { "What can be given back" }
+        (table(&["To", "Quota", "Amount"], damage, &quotas, &html! { "Nothing: no open quota counts any of it." }))
+        @if !quotas.is_empty() { (button(view, "post /damage", &fields, "Give it back")) }
+    }
+}

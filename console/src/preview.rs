@@ -1,0 +1,94 @@
+//! What a change of a limit would have done to the latest requests, shown before it is saved; and *Advice*, from the same replay.
+
+use crate::admin::Admin;
+use crate::frame::{Page, entries, table};
+use crate::view::View;
+use crate::written::{count, money, text, time, took};
+use http::Method;
+use maud::{Markup, html};
+use serde_json::{Map, Value, json};
+use store::identity::LIMITS;
+
+/// The latest requests that a page waits for, of the last seven days; the command takes them all.
+const REQUESTS_MAX: u64 = 300_000;
+/// Keys that have a line.
+const LINES_MAX: usize = 8;
+
+/// The preview of a call that changes a limit under which some recorded request came; none of any other, and where none is to be had.
+pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Map<String, Value>) -> Option<Markup> {
+    let (list, which) = path.strip_prefix('/')?.split_once('/')?;
+    let is_limit = |name: &String| {
+        LIMITS.iter().any(|row| row.name == name)
+            || ["tier", "priority", "priority_ceiling", "soft_quotas"].contains(&name.as_str())
+    };
+    let changes_limit = match list {
+        "pools" | "time-rules" => true,
+        "keys" | "users" | "teams" | "quotas" | "profiles" => !which.contains('/') && body.keys().any(is_limit),
+        _ => false,
+    };
+    if !changes_limit {
+        return None;
+    }
+    let asked =
+        json!({ "changes": [{ "method": method.as_str(), "path": path, "body": body }], "requests_max": REQUESTS_MAX });
+    match admin.call(Method::POST, "/preview", Some(&asked)).await {
+        Ok(preview) => (preview["requests_touched"] != 0).then(|| shown(&preview)),
+        // What is wrong with the change, the change itself will say.
+        Err(refused) if refused.status.is_client_error() => None,
+        Err(refused) => {
+            Some(html! { p.trouble { "What this would have done is unknown for now: " (refused.message) } })
+        }
+    }
+}
+
+fn shown(preview: &Value) -> Markup {
+    let row = |one: &Value| {
+        let both = |field: &str, shown: &dyn Fn(u64) -> String| {
+            let [today, changed] = ["today", "changed"].map(|run| shown(one[run][field].as_u64().unwrap_or(0)));
+            html! { @if today == changed { (today) } @else { (today) " → " strong { (changed) } } }
+        };
+        vec![
+            html! { (text(&one["key"])) },
+            both("refused", &count),
+            both("wait_median_ms", &|ms| took(ms.saturating_mul(1_000))),
+            both("cost_nano_usd", &money),
+        ]
+    };
+    let rows: Vec<Vec<Markup>> = entries(preview, "keys").take(LINES_MAX).map(row).collect();
+    html! {
+        h2 { "Since " (time(&preview["from"])) }
+        p { (text(&preview["summary"])) }
+        (table(&["Key", "Refused", "Waiting", "Cost"], preview, &rows, &html! {}))
+        p.small { "Under today's limits → with this one; waiting is the median." }
+        (notes(preview))
+    }
+}
+
+fn notes(answer: &Value) -> Markup {
+    html! { @for note in entries(answer, "notes") { p.small { (text(note)) } } }
+}
+
+/// *Advice*.
+pub(crate) async fn advice(view: &View) -> Page {
+    const PARTS: [(&str, &str); 5] = [
+        ("binds_daily", "Limits that bind daily"),
+        ("binds_sometimes", "Limits that bind now and then"),
+        ("waits_behind", "Who waits behind whom"),
+        ("would_save", "What would help"),
+        ("never_binds", "Limits that never bind"),
+    ];
+    let live = match view.admin.call(Method::GET, &format!("/advice?requests_max={REQUESTS_MAX}"), None).await {
+        Err(refused) => html! { p.trouble { (refused.message) } },
+        Ok(advice) => html! {
+            p { (count(advice["requests"].as_u64().unwrap_or(0))) " requests since " (time(&advice["from"])) ", decided again under today's limits." }
+            @for (list, title) in PARTS { @if entries(&advice, list).next().is_some() {
+                h2 { (title) }
+                ul { @for one in entries(&advice, list) {
+                    li { (text(&one["sentence"])) @if let Some(command) = one["command"].as_str() { " " code { (command) } } }
+                } }
+            } }
+            (notes(&advice))
+        },
+    };
+    Page::new("Advice", live).every(0)
+}

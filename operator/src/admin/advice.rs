@@ -1,0 +1,229 @@
+//! `GET /api/v1/admin/advice`: what a replay under today's limits says of them, and what further ones say of more capacity and of higher tiers.
+
+use super::fields::Fields;
+use super::preview::compared::{Compared, by_key};
+use super::preview::{DAYS, doubts, guesses, key_names};
+use super::{Admin, when};
+use crate::error::{AdminError, json};
+use crate::findings::named;
+use crate::in_words::{self, limit_shown, listed, number, several, span};
+use crate::replays::{Outcome, Scenario, Today};
+use crate::tenants::{Tenant, Tenants};
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use ledger::model::{Scope, ScopeKind};
+use replay::{Bindings, KeyPriority, LimitUse, Tally};
+use serde_json::{Value, json as value};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use store::identity::Tier;
+use store::usage::decisions::LimitOf;
+use store::written::{moment, word};
+
+/// Lines of each kind.
+const LINES_MAX: usize = 25;
+/// Models, and keys, for which more is tried: each is a replay.
+const TRIED_MAX: usize = 2;
+/// A limit binds daily that does on so many of ten days on which it is used.
+const DAILY_OF_TEN: u64 = 8;
+
+pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::of_query(request.uri())?;
+    let most = fields.whole("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
+    let time = when::time(&admin, &mut fields, Some(DAYS))?;
+    fields.done()?;
+    let (today, watched) = (admin.replays.today(), [Scenario { is_watched: true, ..Scenario::default() }]);
+    let mut outcome = admin.replays.run(&today, &watched, (time.clone(), most)).await?;
+    let bindings = outcome.replayed[0].bindings.take().unwrap_or_default();
+    let keys = by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
+    let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
+    let named: Vec<(String, &Compared)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
+    let of_keys = keys
+        .iter()
+        .zip(&named)
+        .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.today)));
+    let of_keys: BTreeMap<Scope, (&str, &Tally)> = of_keys.collect();
+    let [never, daily, sometimes] = of_limits(&admin, &bindings).await;
+    let tries = tries(&admin, &today, &bindings, &of_keys).await?;
+    let mut would_save = Vec::new();
+    if !tries.is_empty() {
+        let scenarios: Vec<Scenario> = tries.iter().map(|tried| tried.scenario.clone()).collect();
+        let again = admin.replays.run(&today, &scenarios, (time, most)).await?;
+        let replayed = tries.iter().zip(&again.replayed);
+        would_save.extend(
+            replayed
+                .map(|(tried, run)| tried.shown([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])),
+        );
+    }
+    let notes: Vec<String> = doubts(&named).into_iter().chain(guesses(&outcome, &today, &watched[0])).collect();
+    let shown = value!({
+        "from": moment(outcome.time.start), "to": moment(outcome.time.end), "notes": notes,
+        "requests": keys.iter().map(|(_, key)| key.happened.requests).sum::<u64>(), "binds_daily": daily, "binds_sometimes": sometimes,
+        "waits_behind": behind(&bindings, &of_keys), "would_save": would_save, "never_binds": never,
+    });
+    Ok(json(StatusCode::OK, &shown))
+}
+
+/// Limits that never bind, the idlest first; those that do daily, and the others, the worst first.
+async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
+    let mut lists: [Vec<&LimitUse>; 3] = Default::default();
+    for one in bindings.limits.iter().filter(|one| one.days_used > 0) {
+        let is_daily = one.days_bound * 10 >= one.days_used * DAILY_OF_TEN;
+        lists[if one.days_bound == 0 {
+            0
+        } else if is_daily {
+            1
+        } else {
+            2
+        }]
+        .push(one);
+    }
+    for list in &mut lists {
+        list.sort_by_key(|one| (Reverse((one.refused, one.wait_us)), one.peak_percent()));
+        list.truncate(LINES_MAX);
+    }
+    let scopes: Vec<Scope> = lists.iter().flatten().filter_map(|one| one.limit.scope()).collect();
+    let names = admin.identity.names(&scopes).await;
+    let shown = |one: &LimitUse| {
+        let of = match (&one.limit.of, one.limit.scope()) {
+            (LimitOf::Pool(label), _) => label.to_string(),
+            (_, scope) => scope.map(|scope| named(scope, names.get(&scope))).unwrap_or_default(),
+        };
+        let (which, days) = (format!("{of}, {}", in_words::limit(&one.limit)), several(one.days_used, "day"));
+        let refused = (one.refused > 0).then(|| format!("refused {}", several(one.refused, "request")));
+        let waited = (one.waited > 0)
+            .then(|| format!("had {} wait, {} together", several(one.waited, "request"), span(one.wait_us)));
+        let sentence = match one.days_bound {
+            0 => format!("{which}: at most {} % of it was taken, in {days}.", one.peak_percent()),
+            bound => format!(
+                "{which}: on {bound} of {days} it {}.",
+                listed(&[refused, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
+            ),
+        };
+        value!({
+            "sentence": sentence, "limit": limit_shown(&one.limit, &of), "days_used": one.days_used, "days_bound": one.days_bound,
+            "refused": one.refused, "waited": one.waited, "wait_total_ms": one.wait_us / 1_000, "peak_percent": one.peak_percent(),
+        })
+    };
+    lists.map(|list| list.into_iter().map(shown).collect())
+}
+
+/// The keys that wait longest, each with those whose requests came and went meanwhile.
+fn behind(bindings: &Bindings, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Value> {
+    let mut ahead: BTreeMap<Scope, Vec<(u64, Scope)>> = BTreeMap::new();
+    bindings.behind.iter().for_each(|((waiter, key), count)| ahead.entry(*waiter).or_default().push((*count, *key)));
+    let shown = waiters(keys).into_iter().take(LINES_MAX).filter_map(|(key, name, tally)| {
+        let mut others = ahead.remove(&key)?;
+        let all: u64 = others.iter().map(|(count, _)| count).sum();
+        others.sort_unstable_by_key(|other| Reverse(*other));
+        let others = others.iter().take(3).filter_map(|(count, other)| Some((keys.get(other)?.0, *other == key, count * 100 / all)));
+        let others: Vec<_> = others.filter(|(.., percent)| *percent > 0).collect();
+        let said = |(other, is_own, percent): &(&str, bool, u64)| format!("{} ({percent} %)", if *is_own { "its own requests" } else { other });
+        let whom = listed(&others.iter().map(said).collect::<Vec<_>>(), 3);
+        let whom = if whom.is_empty() { "many keys, none of which has a hundredth".to_owned() } else { whom };
+        let sentence = format!("{name} waited {} together, with {}, behind {whom}.", span(tally.wait_us), several(tally.waited, "request"));
+        let others: Vec<Value> = others.iter().map(|(other, _, percent)| value!({ "key": other, "percent": percent })).collect();
+        Some(value!({ "sentence": sentence, "key": name, "waited": tally.waited, "wait_total_ms": tally.wait_us / 1_000, "behind": others }))
+    });
+    shown.collect()
+}
+
+/// The keys that wait, the longest first.
+fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a str, &'a Tally)> {
+    let mut all: Vec<_> = keys
+        .iter()
+        .filter(|(_, (_, tally))| tally.waited > 0)
+        .map(|(key, (name, tally))| (*key, *name, *tally))
+        .collect();
+    all.sort_by_key(|(.., tally)| Reverse(tally.wait_us));
+    all
+}
+
+/// Something that may help.
+struct Tried {
+    /// As a sentence begins with it.
+    what: String,
+    scenario: Scenario,
+    /// The model whose requests it is about; else the key.
+    pool: Option<Arc<str>>,
+    key: Option<[u8; 16]>,
+    command: Option<String>,
+}
+
+/// More capacity for the models that hold most requests up, and the next tier for the keys that wait longest.
+async fn tries(
+    admin: &Admin,
+    today: &Today,
+    bindings: &Bindings,
+    keys: &BTreeMap<Scope, (&str, &Tally)>,
+) -> Result<Vec<Tried>, AdminError> {
+    let mut pools: BTreeMap<Arc<str>, u64> = BTreeMap::new();
+    for one in bindings.limits.iter().filter(|one| one.days_bound > 0) {
+        if let LimitOf::Pool(label) = &one.limit.of {
+            *pools.entry(label.clone()).or_default() += one.refused + one.waited;
+        }
+    }
+    let mut pools: Vec<_> = pools.into_iter().collect();
+    pools.sort_by_key(|(_, held_up)| Reverse(*held_up));
+    let more = pools.into_iter().take(TRIED_MAX).map(|(label, _)| {
+        let targets = today.target_count(&label).max(1);
+        let what = match targets {
+            1 => format!("Twice the limits for {label} (a second GPU, or a higher tier at its provider)"),
+            _ => format!("One more target for {label}, like the {targets} that it has,"),
+        };
+        let scenario = Scenario { scaled: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
+        Tried { what, scenario, pool: Some(label), key: None, command: None }
+    });
+    let (mut tries, mut tenants): (Vec<Tried>, _) = (more.collect(), Tenants::new(&admin.identity));
+    for (key, name, _) in waiters(keys).into_iter().filter(|_| today.has_priorities).take(TRIED_MAX) {
+        let Some(tenant) = tenants.get(key).await? else { continue };
+        let higher = |now: KeyPriority| {
+            Tier::ALL.into_iter().rev().find(|tier| tier.priority().0 < now.own).map(|tier| (now, tier))
+        };
+        let Some((now, tier)) = tenant.priority.and_then(higher) else { continue };
+        let priority = Some(KeyPriority { own: tier.priority().0, tier, ..now });
+        tries.push(Tried {
+            what: format!("The tier {} for {name}", tier.as_str()),
+            scenario: Scenario {
+                tenants: [(key, Tenant { priority, ..Tenant::clone(&tenant) })].into(),
+                ..Scenario::default()
+            },
+            pool: None,
+            key: Some(key.id),
+            command: Some(format!("gateway key update {} --tier {}", word(name), tier.as_str())),
+        });
+    }
+    Ok(tries)
+}
+
+impl Tried {
+    /// What it does to its own requests and to all others, by the replays without it and with it.
+    fn shown(&self, runs: [(&Outcome, &[Tally]); 2]) -> Value {
+        let [[own, others], [own_then, others_then]] = runs.map(|(outcome, tallies)| {
+            let mut sums = [Tally::default(), Tally::default()];
+            for (stream, tally) in outcome.recorded.streams.iter().zip(tallies) {
+                sums[usize::from(self.pool.as_ref() != Some(&stream.pool) && self.key != stream.who.key)].add(tally);
+            }
+            sums
+        });
+        let instead = |then: &Tally, now: &Tally| {
+            let (waits, refused) =
+                ([then, now].map(|tally| span(tally.wait_us)), [then, now].map(|tally| number(tally.refused)));
+            format!(
+                "wait {} instead of {} together, and {} instead of {} be refused",
+                waits[0], waits[1], refused[0], refused[1]
+            )
+        };
+        let mut sentence = format!("{} would have its requests {}.", self.what, instead(&own_then, &own));
+        if self.key.is_some() {
+            sentence.push_str(&format!(" All others would {}.", instead(&others_then, &others)));
+        }
+        let shown = |tally: &Tally| value!({ "refused": tally.refused, "wait_total_ms": tally.wait_us / 1_000, "cost_nano_usd": tally.cost_nano_usd });
+        value!({
+            "sentence": sentence, "model": self.pool.as_deref(), "key_id": self.key.map(hex::encode), "command": self.command,
+            "today": shown(&own), "changed": shown(&own_then), "others_today": shown(&others), "others_changed": shown(&others_then),
+        })
+    }
+}

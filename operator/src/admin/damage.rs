@@ -1,0 +1,300 @@
+//! `/api/v1/admin/damage`: who was refused or charged under one limit in some time, and giving that back to the quotas that are open. The books
+//! stay as they are: providers bill those calls all the same.
+
+use super::fields::Fields;
+use super::preview::key_names;
+use super::who::Who;
+use super::{Admin, quotas, when};
+use crate::error::{AdminError, json};
+use crate::findings::named;
+use crate::in_words::{self, dimension_name, money, several};
+use crate::quota_sums::window_at;
+use crate::recorded::RecordedTime;
+use crate::tenants::Tenants;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use base::clock::wall_us;
+use http::StatusCode;
+use ledger::model::{Counted, QuotaKind, Scope, TenantLimits};
+use serde_json::{Value, json as value};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+use store::identity::{KeyRef, OutsideChange, StoreError};
+use store::usage::decisions::{self, Called, End, Entry, Head, LimitOf, Repair, Slot};
+use store::written::{self, moment};
+
+/// How long a call that has ended takes to the database, with room to spare.
+const SHIPPED_WITHIN: Duration = Duration::from_millis(1_500);
+const MINUTE_US: u64 = 60_000_000;
+/// Quotas of one repair, which is one entry of the log; and keys that have a line.
+const QUOTAS_MAX: usize = 1_000;
+const KEYS_MAX: usize = 500;
+
+/// What was found.
+#[derive(Default)]
+struct Damage {
+    keys: BTreeMap<[u8; 16], OfKey>,
+    /// What open quotas count of the calls that a repair is of.
+    counted: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
+    /// Calls that an earlier repair was of.
+    repaired: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct OfKey {
+    refused: u64,
+    waited: u64,
+    wait_us: u64,
+    calls: u64,
+    tokens: u64,
+    cost_nano_usd: u64,
+}
+
+pub(super) async fn show(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let (asked, earlier) = read(&admin, Fields::of_query(request.uri())?).await?;
+    let damage = find(&admin, &asked, &earlier).await?;
+    Ok(json(StatusCode::OK, &shown(&admin, &asked, &damage, false).await))
+}
+
+pub(super) async fn repair(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+    let (asked, earlier) = read(&admin, Fields::of_body(request.into_body()).await?).await?;
+    // A later repair leaves out all calls that have ended by now, so this one has to see them.
+    tokio::time::sleep(SHIPPED_WITHIN).await;
+    let damage = find(&admin, &asked, &earlier).await?;
+    let back: Vec<_> =
+        given_back(&admin, &damage).map(|(limits, kind, amount)| (limits, kind, -amount.cast_signed())).collect();
+    if back.len() > QUOTAS_MAX {
+        return Err(AdminError::invalid(
+            "limit",
+            format!("more than {QUOTAS_MAX} quotas count these calls: repair one team after the other"),
+        ));
+    }
+    let shown = shown(&admin, &asked, &damage, true).await;
+    if back.is_empty() {
+        return Ok(json(StatusCode::OK, &shown));
+    }
+    // It goes on when its client leaves: between the claim and the ledger nothing may stop.
+    let done = tokio::spawn(give_back(admin, who, asked, back)).await;
+    done.map_err(|_| AdminError::Internal)?.map(|()| json(StatusCode::OK, &shown))
+}
+
+async fn give_back(
+    admin: Admin,
+    who: Who,
+    asked: Repair,
+    back: Vec<(TenantLimits, QuotaKind, i64)>,
+) -> Result<(), AdminError> {
+    let (identity, database) = (&admin.identity, admin.identity.database());
+    if !identity.while_up(decisions::claim_repair(database, &asked)).await.map_err(StoreError::from)? {
+        return Err(AdminError::Stale("another repair was made meanwhile: look at the damage again".to_owned()));
+    }
+    if let Err(error) = admin.quotas.adjust_all(&back, &who.actor.to_string()).await {
+        if !matches!(error, AdminError::Indeterminate(_))
+            && let Err(cause) = identity.while_up(decisions::forget_repair(database, asked.number)).await
+        {
+            tracing::error!(%cause, "a repair that was not made counts as made: `gateway quota adjust` gives back by hand");
+        }
+        return Err(error);
+    }
+    let quotas = back.iter().map(|(limits, kind, delta)| value!({ "of": written::scope(limits.scope), "quota": dimension_name(kind.dimension()), "delta": delta }));
+    let detail = value!({ "from": moment(asked.from_us), "to": moment(asked.to_us), "key": asked.key.map(hex::encode), "quotas": quotas.collect::<Vec<_>>() });
+    let action = "damage.repair".to_owned();
+    identity
+        .note(OutsideChange { actor: who.actor, action, target_kind: "damage", target_name: asked.subject, detail })
+        .await;
+    Ok(())
+}
+
+/// What is asked about, as the repair that it would be; and the repairs before it.
+async fn read(admin: &Admin, mut fields: Fields) -> Result<(Repair, Vec<Repair>), AdminError> {
+    let (limit, key) = (fields.text("limit")?, fields.text("key")?);
+    let time = when::time(admin, &mut fields, None)?;
+    fields.done()?;
+    let limit =
+        limit.ok_or_else(|| AdminError::invalid("limit", "is missing: a model, key:NAME, user:NAME or team:NAME"))?;
+    let subject = if ["key:", "user:", "team:"].iter().any(|kind| limit.starts_with(kind)) {
+        written::scope(quotas::find(admin, &limit, None).await?.scope)
+    } else {
+        let found = admin.app.pools.named(&limit).or_else(|| admin.app.pools.find(&limit).map(|found| found.pool));
+        let unknown = || admin.unknown_model(&limit).unwrap_or_else(|| format!("no model is called `{limit}`"));
+        format!(
+            "pool:{}",
+            found
+                .ok_or_else(|| AdminError::Unknown(format!(
+                    "{}; a limit is a model, key:NAME, user:NAME or team:NAME",
+                    unknown()
+                )))?
+                .label
+        )
+    };
+    let key = match key {
+        Some(key) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
+        None => None,
+    };
+    let earlier =
+        admin.identity.while_up(decisions::repairs(admin.identity.database())).await.map_err(StoreError::from)?;
+    let number = earlier.last().map_or(1, |last| last.number + 1);
+    let Range { start: from_us, end: to_us } = time;
+    let asked = Repair { number, subject, key, from_us, to_us, ended_before_us: wall_us() };
+    Ok((asked, earlier.into_iter().filter(|one| one.from_us < to_us && one.to_us > from_us).collect()))
+}
+
+/// Whether the requests of a head come under the limits of a subject.
+fn is_under(subject: &str, head: &Head) -> bool {
+    match subject.strip_prefix("pool:") {
+        Some(label) => head.terms.pool.as_deref() == Some(label),
+        None => head.who.scopes().any(|scope| written::scope(scope) == subject),
+    }
+}
+
+/// Whether it is a limit of the subject that they met.
+fn has_met(subject: &str, head: &Head) -> bool {
+    head.limit.as_ref().is_some_and(|limit| match (&limit.of, limit.scope()) {
+        (LimitOf::Pool(_), _) => subject.starts_with("pool:"),
+        (_, scope) => {
+            scope.and_then(|scope| head.who.owner_of(scope)).is_some_and(|own| written::scope(own) == subject)
+        }
+    })
+}
+
+fn is_of(repair: &Repair, head: &Head, entry: &Entry, call: &Called) -> bool {
+    (repair.from_us..repair.to_us).contains(&entry.came_us())
+        && entry.decided_us().saturating_add(call.took_us) < repair.ended_before_us
+        && repair.key.is_none_or(|key| head.who.key == Some(key))
+}
+
+async fn find(admin: &Admin, asked: &Repair, earlier: &[Repair]) -> Result<Damage, AdminError> {
+    let mut records = RecordedTime::of(&admin.identity, asked.from_us..asked.to_us).await?;
+    let (mut damage, mut tenants) = (Damage::default(), Tenants::new(&admin.identity));
+    while let Some(slots) = records.next().await? {
+        for slot in &slots {
+            damage.add(admin, slot, (asked, earlier), &mut tenants).await?;
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(damage)
+}
+
+impl Damage {
+    async fn add(
+        &mut self,
+        admin: &Admin,
+        slot: &Slot,
+        (asked, earlier): (&Repair, &[Repair]),
+        tenants: &mut Tenants,
+    ) -> Result<(), AdminError> {
+        let under = |head: &Head| is_under(&asked.subject, head).then(|| has_met(&asked.subject, head));
+        let heads: Vec<Option<bool>> = slot.heads.iter().map(under).collect();
+        // Windows begin with a minute.
+        let mut calls: BTreeMap<(usize, u64), Vec<(u64, Called)>> = BTreeMap::new();
+        for (head, entry) in
+            slot.decisions().filter(|(_, entry)| (asked.from_us..asked.to_us).contains(&entry.came_us()))
+        {
+            let (Some(has_met), Some(key)) = (heads[entry.head], head.who.key) else { continue };
+            match entry.facts.end {
+                End::Refused(_) | End::Left if has_met => {
+                    self.keys.entry(key).or_default().refused += entry.facts.count()
+                }
+                End::Called(call) => {
+                    let (of_key, charged) = (self.keys.entry(key).or_default(), call.charged);
+                    (of_key.waited, of_key.wait_us) =
+                        (of_key.waited + u64::from(has_met), of_key.wait_us + u64::from(has_met) * entry.facts.wait.us);
+                    of_key.calls += 1;
+                    of_key.tokens = of_key.tokens.saturating_add(charged.tokens).saturating_add(charged.extra_tokens);
+                    of_key.cost_nano_usd = of_key.cost_nano_usd.saturating_add(charged.cost_nano_usd);
+                    if earlier.iter().any(|one| is_of(one, head, entry, &call) && is_under(&one.subject, head)) {
+                        self.repaired += 1;
+                    } else if call.quotas != 0 && is_of(asked, head, entry, &call) {
+                        calls
+                            .entry((entry.head, entry.decided_us() / MINUTE_US))
+                            .or_default()
+                            .push((entry.decided_us(), call));
+                    }
+                }
+                _ => {}
+            }
+        }
+        for ((head, minute), calls) in calls {
+            self.count(admin, &slot.heads[head], minute * MINUTE_US, &calls, tenants).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds calls of one minute to the open quotas that counted them.
+    async fn count(
+        &mut self,
+        admin: &Admin,
+        head: &Head,
+        at_us: u64,
+        calls: &[(u64, Called)],
+        tenants: &mut Tenants,
+    ) -> Result<(), AdminError> {
+        let names: Vec<&str> =
+            [&head.terms.model, &head.terms.pool].into_iter().flatten().map(|name| &**name).collect();
+        let (calendar, now_us) = (&admin.quotas.calendar, wall_us());
+        for scope in head.who.scopes() {
+            let Some(tenant) = tenants.get(scope).await? else { continue };
+            for (limits, group) in tenant.limits_for(&names) {
+                let is_open = |kind| {
+                    window_at(calendar, limits.clock, kind, at_us) == window_at(calendar, limits.clock, kind, now_us)
+                };
+                for (kind, _) in limits.quotas.iter().filter(|(kind, _)| is_open(*kind)) {
+                    let counted = calls.iter().filter(|(at_us, call)| match group {
+                        Some(group) => group.since(kind).is_some_and(|since| since <= *at_us),
+                        None => call.quotas & Counted::bit(scope.kind, kind) != 0,
+                    });
+                    let (_, sum) = self.counted.entry((limits.scope, kind)).or_insert((limits, 0));
+                    *sum = counted.map(|(_, call)| kind.of(call.charged.into())).fold(*sum, u64::saturating_add);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What a repair gives back: never more than is used.
+fn given_back<'a>(admin: &'a Admin, damage: &'a Damage) -> impl Iterator<Item = (TenantLimits, QuotaKind, u64)> + 'a {
+    damage.counted.iter().filter_map(|(&(scope, kind), &(limits, counted))| {
+        let used = admin.quotas.of(scope).into_iter().find(|quota| quota.kind == kind)?.used;
+        Some((limits, kind, counted.min(used).min(i64::MAX as u64))).filter(|(.., amount)| *amount > 0)
+    })
+}
+
+async fn shown(admin: &Admin, asked: &Repair, damage: &Damage, is_repaired: bool) -> Value {
+    let mut keys: Vec<_> = damage.keys.iter().collect();
+    keys.sort_by_key(|(_, key)| Reverse((key.cost_nano_usd, key.tokens, key.refused)));
+    let sum = |of: fn(&OfKey) -> u64| keys.iter().map(|(_, key)| of(key)).fold(0, u64::saturating_add);
+    let refused_keys = keys.iter().filter(|(_, key)| key.refused > 0).count() as u64;
+    let mut summary = format!(
+        "It refused {} of {}. Under it {} were charged, with {} and {}.",
+        several(sum(|key| key.refused), "request"),
+        several(refused_keys, "key"),
+        several(sum(|key| key.calls), "call"),
+        several(sum(|key| key.tokens), "token"),
+        money(sum(|key| key.cost_nano_usd))
+    );
+    if damage.repaired > 0 {
+        summary.push_str(&format!(" Given back before: {}.", several(damage.repaired, "call")));
+    }
+    let names = key_names(admin, keys.iter().take(KEYS_MAX).map(|(id, _)| **id)).await;
+    let lines = keys.iter().zip(names).map(|((id, key), name)| {
+        value!({
+            "key_id": hex::encode(id), "key": name, "refused": key.refused, "waited": key.waited, "wait_total_ms": key.wait_us / 1_000,
+            "calls": key.calls, "tokens": key.tokens, "cost_nano_usd": key.cost_nano_usd,
+        })
+    });
+    let back: Vec<_> = given_back(admin, damage).collect();
+    let names = admin.identity.names(&back.iter().map(|(limits, ..)| limits.scope).collect::<Vec<_>>()).await;
+    let quotas = back.iter().map(|(limits, kind, amount)| {
+        let (of, dimension) = (named(limits.scope, names.get(&limits.scope)), kind.dimension());
+        let limit = decisions::LimitMet::of_tenant(limits, dimension);
+        value!({ "limit": in_words::limit_shown(&limit, &of), "amount": amount, "in_words": in_words::amount(dimension, *amount) })
+    });
+    value!({
+        "from": moment(asked.from_us), "to": moment(asked.to_us), "summary": summary, "keys": lines.collect::<Vec<_>>(),
+        "more_keys": keys.len().saturating_sub(KEYS_MAX), "calls_given_back_before": damage.repaired,
+        "gives_back": quotas.collect::<Vec<_>>(), "is_repaired": is_repaired,
+    })
+}

@@ -1,0 +1,139 @@
+//! Moments and times as people say them who ask about what has just happened: `yesterday at 14:10`, `2h ago`, the last seven days.
+
+use super::fields::Fields;
+use super::{Admin, period};
+use crate::error::AdminError;
+use base::clock::wall_us;
+use jiff::civil::{Date, Time, Weekday};
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
+use std::ops::Range;
+use store::calendar::Calendar;
+
+const DAY_S: u64 = 86_400;
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+
+/// Where times are that name no zone: where quotas begin anew.
+pub(super) fn zone(admin: &Admin) -> TimeZone {
+    TimeZone::get(&admin.app.pools.configured().served.quotas.time_zone).unwrap_or(TimeZone::UTC)
+}
+
+/// A moment, if it is given.
+pub(super) fn moment(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
+    let Some(text) = fields.text(field)? else { return Ok(None) };
+    let wrong =
+        || AdminError::invalid(field, "must be like 14:10, `yesterday at 14:10`, `2h ago` or 2026-12-24T14:10:00Z");
+    read(&text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
+}
+
+/// The time that is asked about: the last so many seconds, or from when until when; else so many days, or none.
+pub(super) fn time(admin: &Admin, fields: &mut Fields, days: Option<u64>) -> Result<Range<u64>, AdminError> {
+    if !admin.app.decisions.are_wanted() {
+        let problem = "is 0, so that nothing is recorded: set it to 14 in the nodes' files".to_owned();
+        return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem });
+    }
+    admin.needs_upgrade("records of decisions")?;
+    let last_s = fields.whole("last_s", 3_660 * DAY_S)?;
+    let (from, to) = (moment(admin, fields, "from")?, moment(admin, fields, "to")?);
+    let to = to.unwrap_or(u64::MAX).min(wall_us());
+    let from = match (from, last_s, days) {
+        (Some(_), Some(_), _) => return Err(AdminError::invalid("from", "and the last so long: name one of them")),
+        (Some(from), ..) => from,
+        (_, Some(last_s), _) => to.saturating_sub(last_s * 1_000_000),
+        (_, _, Some(days)) => to.saturating_sub(days * DAY_S * 1_000_000),
+        _ => return Err(AdminError::invalid("from", "is missing: say since when, or the last so long")),
+    };
+    Some(from..to)
+        .filter(|time| !time.is_empty())
+        .ok_or_else(|| AdminError::invalid("from", "must be in the past, and before to"))
+}
+
+fn read(text: &str, zone: &TimeZone, calendar: &Calendar, now_us: u64) -> Option<u64> {
+    let said = text.trim().to_lowercase();
+    if said == "now" {
+        return Some(now_us);
+    }
+    if let Some(ago) = said.strip_suffix(" ago") {
+        let ago = ago.parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
+        return now_us.checked_sub(u64::try_from(ago.as_micros()).ok()?);
+    }
+    let now = Timestamp::from_microsecond(i64::try_from(now_us).ok()?).ok()?.to_zoned(zone.clone());
+    let mut words = said.split([' ', ',']).filter(|word| !["", "at", "on", "last"].contains(word)).peekable();
+    let day = words.peek().and_then(|word| day(word, now.date()));
+    let rest: String = words.skip(usize::from(day.is_some())).collect();
+    let shown = match (day, if rest.is_empty() { day.map(|_| Time::midnight()) } else { time_of_day(&rest) }) {
+        (Some(day), Some(time)) => day.to_datetime(time),
+        // A time without a day is the last one that has been.
+        (None, Some(time)) if time.duration_since(now.time()) > SignedDuration::from_mins(1) => {
+            now.date().yesterday().ok()?.to_datetime(time)
+        }
+        (None, Some(time)) => now.date().to_datetime(time),
+        (_, None) => return period::moment(text.trim(), calendar).map(|bound| bound.wall_us),
+    };
+    calendar.wall_us(shown)
+}
+
+fn day(word: &str, today: Date) -> Option<Date> {
+    let weekday = (0..).zip(WEEKDAYS).find(|(_, name)| word.len() >= 3 && name.starts_with(word));
+    match (word, weekday) {
+        ("today", _) => Some(today),
+        ("yesterday", _) => today.yesterday().ok(),
+        (_, Some((number, _))) => {
+            today.tomorrow().ok()?.nth_weekday(-1, Weekday::from_monday_zero_offset(number).ok()?).ok()
+        }
+        _ => Date::strptime("%Y-%m-%d", word).ok(),
+    }
+}
+
+/// `14:10`, `14:10:03`, `2:10pm`, `2pm`.
+fn time_of_day(text: &str) -> Option<Time> {
+    let half = [("am", 0), ("pm", 12)].into_iter().find_map(|(word, hours)| Some((text.strip_suffix(word)?, hours)));
+    let numbers =
+        half.map_or(text, |(rest, _)| rest).split(':').map(|number| number.parse::<u8>().ok()?.try_into().ok());
+    let (hour, minute, second) = match numbers.collect::<Option<Vec<i8>>>()?[..] {
+        [hour] if half.is_some() => (hour, 0, 0),
+        [hour, minute] => (hour, minute, 0),
+        [hour, minute, second] => (hour, minute, second),
+        _ => return None,
+    };
+    let hour = half.map_or(Some(hour), |(_, hours)| (1..=12).contains(&hour).then(|| hour % 12 + hours))?;
+    Time::new(hour, minute, second, 0).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moment_is_read_as_people_say_it() {
+        let us = |time: &str| {
+            u64::try_from(format!("2026-12-{time}Z").parse::<Timestamp>().unwrap().as_microsecond()).unwrap()
+        };
+        let (zone, calendar) = (TimeZone::get("Europe/Berlin").unwrap(), Calendar::of("Europe/Berlin").unwrap());
+        // A Friday, at ten in Berlin.
+        let now = us("25T09:00:00");
+        for (text, expected) in [
+            ("yesterday at 14:10", Some("24T13:10:00")),
+            (" Yesterday, 2:10 PM", Some("24T13:10:00")),
+            ("14:10", Some("24T13:10:00")),
+            ("9:30:05", Some("25T08:30:05")),
+            ("today 12am", Some("24T23:00:00")),
+            ("last monday at 8am", Some("21T07:00:00")),
+            ("fri 9:00", Some("25T08:00:00")),
+            ("yesterday", Some("23T23:00:00")),
+            ("2026-12-20 14:10", Some("20T13:10:00")),
+            ("2026-12-20T14:10:00Z", Some("20T14:10:00")),
+            ("2026-12-20 14:10:00+02:00", Some("20T12:10:00")),
+            ("2h ago", Some("25T07:00:00")),
+            ("1 day ago", Some("24T09:00:00")),
+            ("now", Some("25T09:00:00")),
+            ("14", None),
+            ("25:00", None),
+            ("13pm", None),
+            ("12/11/2026", None),
+            ("", None),
+        ] {
+            assert_eq!(read(text, &zone, &calendar, now), expected.map(us), "{text}");
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! `GET /api/v1/admin/why` and, with a key of one's own, `GET /api/v1/me/why`: the story of a request, as far as whoever asks may see it. Admins
+//! see everybody's names, a lead those of the team, and a caller nothing of others.
+
+use super::fields::Fields;
+use super::who::{Who, caller};
+use super::{Admin, when};
+use crate::error::{AdminError, json};
+use crate::findings::named;
+use crate::in_words::{self, limit_shown};
+use crate::stories::{Around, Names, Others, Share, Story, sentences};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use axum::routing::get;
+use http::StatusCode;
+use ledger::model::{Dimension, Scope, ScopeKind};
+use serde_json::{Value, json as value};
+use std::collections::BTreeMap;
+use store::identity::{KeyRef, Size, parse_id};
+use store::usage::decisions::{self, End, Entry, Head, LimitMet, LimitOf};
+use store::usage::{RequestId, calls_of};
+use store::written::moment;
+
+/// Callers that have a line of their own in a list.
+const LINES_MAX: usize = 10;
+
+/// Who asks.
+#[derive(Clone, Copy)]
+enum Viewer {
+    Admin,
+    Lead([u8; 16]),
+    /// With a key of their own.
+    Caller(decisions::Who),
+}
+
+impl Viewer {
+    fn sees(self, who: decisions::Who) -> bool {
+        match self {
+            Self::Admin => true,
+            Self::Lead(team) => who.team == Some(team),
+            Self::Caller(own) => who.key == own.key || who.user.is_some() && who.user == own.user,
+        }
+    }
+}
+
+pub(super) fn router() -> Router<Admin> {
+    Router::new().route("/api/v1/me/why", get(own))
+}
+
+pub(super) async fn story(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+    tell(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), Fields::of_query(request.uri())?).await
+}
+
+async fn own(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let (head, _) = request.into_parts();
+    let caller = caller(&admin, &head.headers).await?;
+    tell(&admin, Viewer::Caller(engine::decisions::who(&caller)), Fields::of_query(&head.uri)?).await
+}
+
+async fn tell(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Response, AdminError> {
+    let (id, key, at) = (fields.text("id")?, fields.text("key")?, when::moment(admin, &mut fields, "at")?);
+    fields.done()?;
+    let (story, around) = match id {
+        Some(_) if key.is_some() || at.is_some() => {
+            return Err(AdminError::invalid("id", "names one request: not together with key or at"));
+        }
+        Some(id) => (by_id(admin, viewer, &id).await?, None),
+        None => {
+            let (story, around) = near(admin, viewer, key, at.unwrap_or_else(base::clock::wall_us)).await?;
+            (story, Some(around))
+        }
+    };
+    let others = match story.held_up() {
+        Some(held_up) => Others::of(&admin.identity, &admin.quotas.calendar, held_up).await?,
+        None => Others::default(),
+    };
+    let mut shown = shown(admin, viewer, &story, &others).await;
+    if let Some(Around { within_us, requests, refused, waited }) = around {
+        shown["around"] =
+            value!({ "within_s": within_us / 1_000_000, "requests": requests, "refused": refused, "waited": waited });
+    }
+    Ok(json(StatusCode::OK, &shown))
+}
+
+async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, AdminError> {
+    // As it is copied out of a sentence, or out of a usage row.
+    let digits = typed.trim().to_lowercase();
+    let digits = digits.split_once("req_").map_or(&*digits, |(_, digits)| digits);
+    let id =
+        digits.get(..32).and_then(parse_id).filter(|_| !digits[32..].starts_with(|c: char| c.is_ascii_alphanumeric()));
+    let id = id.ok_or_else(|| {
+        AdminError::invalid("id", "must be req_ and 32 hexadecimal digits, as the header x-request-id has it")
+    })?;
+    let found = Story::by_id(&admin.identity, id).await?;
+    if let Some(story) = found.filter(|story| viewer.sees(story.tries[0].0.who)) {
+        return Ok(story);
+    }
+    let id = RequestId(id).to_string();
+    if matches!(viewer, Viewer::Admin) {
+        let of = id.clone();
+        if !admin
+            .identity
+            .report(Size::Page, async move |database| Ok(calls_of(&database, &of).await?))
+            .await?
+            .is_empty()
+        {
+            return Err(unknown(
+                admin,
+                &format!("no decision on it is kept, but what it used: `gateway usage show {id}`"),
+            ));
+        }
+    }
+    Err(unknown(
+        admin,
+        &format!("nothing is known of {id}{}: it still runs, or the id is not that of this gateway", whose(viewer)),
+    ))
+}
+
+async fn near(admin: &Admin, viewer: Viewer, key: Option<String>, at_us: u64) -> Result<(Story, Around), AdminError> {
+    let key = match (key, viewer) {
+        (None, Viewer::Caller(_)) => None,
+        (Some(_), Viewer::Caller(_)) => {
+            return Err(AdminError::invalid(
+                "key",
+                "is for leads and admins: with a key of your own, give the time alone",
+            ));
+        }
+        (Some(key), _) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
+        (None, _) => return Err(AdminError::invalid("id", "is missing: name a request, or a key and a time")),
+    };
+    let found =
+        Story::near(&admin.identity, at_us, |who| viewer.sees(who) && (key.is_none() || who.key == key)).await?;
+    found.ok_or_else(|| {
+        unknown(
+            admin,
+            &format!("no such request{} came within a quarter of an hour of {}", whose(viewer), moment(at_us)),
+        )
+    })
+}
+
+fn whose(viewer: Viewer) -> &'static str {
+    match viewer {
+        Viewer::Admin => "",
+        Viewer::Lead(_) => " in your team",
+        Viewer::Caller(_) => " among your own",
+    }
+}
+
+fn unknown(admin: &Admin, said: &str) -> AdminError {
+    if let Err(not_yet) = admin.needs_upgrade("records of decisions") {
+        return not_yet;
+    }
+    AdminError::Unknown(match admin.app.pools.configured().served.usage.decisions_days {
+        0 => format!("{said}. No decisions are written, since usage.decisions_days is 0"),
+        days => format!("{said}. Decisions are kept for {}", in_words::several(days, "day")),
+    })
+}
+
+async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) -> Value {
+    let ((first, came), held_up) = (&story.tries[0], story.held_up());
+    let limit = held_up.and_then(|(head, _)| head.limit.as_deref());
+    let is_caller = matches!(viewer, Viewer::Caller(_));
+    let listed = [&others.held_by, &others.went_first]
+        .map(|shares| shares.iter().filter(|share| !is_caller && viewer.sees(share.who)).take(LINES_MAX));
+    let scopes = listed.iter().cloned().flatten().flat_map(|share| share.who.scopes());
+    let names = admin
+        .identity
+        .names(&scopes.chain(first.who.scopes()).chain(limit.and_then(LimitMet::scope)).collect::<Vec<_>>())
+        .await;
+    let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
+    let (key, zone) = (name(ScopeKind::Key, first.who.key), when::zone(admin));
+    let key = key.or(first.who.key.map(|_| "that is gone"));
+    let owner = limit.and_then(LimitMet::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
+    let mut shown = value!({
+        "id": RequestId(came.request).to_string(), "at": moment(came.came_us()), "node": came.node,
+        "sentences": sentences(story, others, &Names { key, owner, zone: &zone }), "outcome": outcome(story.last()),
+        "key_id": first.who.key.map(hex::encode), "key": key, "user": name(ScopeKind::User, first.who.user),
+        "team": name(ScopeKind::Team, first.who.team), "model": first.terms.model.as_deref(), "wait_us": story.wait_us(),
+        "equal_refusals": Some(story.equal).filter(|equal| *equal > 0), "is_of_flood": story.is_of_flood,
+        "tries": story.tries.iter().map(try_shown).collect::<Vec<_>>(),
+    });
+    let Some((limit, (_, entry))) = limit.zip(held_up) else { return shown };
+    shown["limit"] = match (&limit.of, limit.scope()) {
+        (LimitOf::Pool(_), _) if is_caller => {
+            value!({ "of": first.terms.model.as_deref(), "in_words": "the model was full" })
+        }
+        (LimitOf::Pool(label), _) => limit_shown(limit, label),
+        (_, scope) => limit_shown(limit, &scope.map(|scope| named(scope, names.get(&scope))).unwrap_or_default()),
+    };
+    if let (End::Refused(stood), Dimension::Quota(_)) = (entry.facts.end, limit.dimension()) {
+        (shown["limit"]["used"], shown["limit"]["held"]) = (stood.used.into(), stood.held.into());
+    }
+    if !is_caller {
+        let [held_by, went_first] = listed.map(Iterator::collect::<Vec<_>>);
+        shown["held_by"] = shares(&others.held_by, &held_by, limit.dimension(), &names);
+        shown["went_first"] = shares(&others.went_first, &went_first, limit.dimension(), &names);
+        (shown["held_since"], shown["is_partial"]) =
+            (others.since_us.filter(|us| *us > 0).map(moment).into(), others.is_partial.into());
+        if limit.dimension() == Dimension::Concurrent {
+            // A call is written down when it ends.
+            shown["holders_unknown"] =
+                limit.most.saturating_sub(others.held_by.iter().map(|share| share.requests).sum()).into();
+        }
+    }
+    shown
+}
+
+/// Those that are listed, and all others in one line without a name.
+fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeMap<Scope, String>) -> Value {
+    let add = |(requests, amount): (u64, u64), share: &Share| {
+        (requests + share.requests, amount.saturating_add(share.amount))
+    };
+    let (whole, of_listed) = (all.iter().fold((0, 0), add), listed.iter().copied().fold((0, 0), add));
+    let rest = Share { who: decisions::Who::default(), requests: whole.0 - of_listed.0, amount: whole.1 - of_listed.1 };
+    let line = |share: &Share| {
+        let name = |kind, id: Option<[u8; 16]>| {
+            id.map(|id| names.get(&Scope { kind, id }).cloned().unwrap_or_else(|| hex::encode(id)))
+        };
+        value!({
+            "key": name(ScopeKind::Key, share.who.key), "user": name(ScopeKind::User, share.who.user), "team": name(ScopeKind::Team, share.who.team),
+            "requests": share.requests, "amount": share.amount, "in_words": in_words::amount(dimension, share.amount),
+            "percent": u64::try_from(u128::from(share.amount) * 100 / u128::from(whole.1.max(1))).unwrap_or(100),
+        })
+    };
+    listed.iter().copied().chain(Some(&rest).filter(|rest| rest.requests > 0)).map(line).collect()
+}
+
+fn outcome((_, entry): &(Head, Entry)) -> &'static str {
+    match entry.facts.end {
+        End::Left => "left",
+        End::Unreached => "unreached",
+        End::Refused(_) => "refused",
+        End::Called(call) if call.is_cut => "cut",
+        End::Called(call) if call.http_status >= 400 => "failed",
+        End::Called(_) => "served",
+    }
+}
+
+fn try_shown(one: &(Head, Entry)) -> Value {
+    let (Head { terms, refusal, .. }, Entry { facts, at_us, .. }) = one;
+    let amounts = |of: decisions::Amounts| value!({ "tokens": of.tokens, "quota_tokens": of.tokens.saturating_add(of.extra_tokens), "cost_nano_usd": of.cost_nano_usd });
+    let mut shown = value!({
+        "at": moment(*at_us), "outcome": outcome(one), "model": terms.model.as_deref(), "pool": terms.pool.as_deref(), "target": terms.target.as_deref(),
+        "wait_us": facts.queued_us(), "queue_position": Some(facts.wait.position).filter(|position| *position > 0),
+        "price": terms.price.map(|[input, output]| value!({ "input_nano_usd_per_1k": input, "output_nano_usd_per_1k": output })),
+    });
+    if let Some(size) = facts.size {
+        (shown["priority"], shown["wait_ms_max"]) = (terms.priority.into(), terms.wait_ms_max.into());
+        (shown["counted_prompt_tokens"], shown["reserved"]) = (size.prompt_tokens.into(), amounts(size.reserved));
+    }
+    if let End::Called(call) = facts.end {
+        (shown["status"], shown["took_us"], shown["charged"]) =
+            (call.http_status.into(), call.took_us.into(), amounts(call.charged));
+        (shown["prompt_tokens"], shown["completion_tokens"]) =
+            (call.prompt_tokens.into(), call.completion_tokens.into());
+    }
+    if let Some(refusal) = refusal {
+        (shown["status"], shown["reason"], shown["message"]) =
+            (refusal.status.into(), (*refusal.reason).into(), (*refusal.sentence).into());
+    }
+    shown
+}

@@ -1,0 +1,81 @@
+//! The windows of quotas in the past, and what was used in them, by the sums of usage: the ledger knows the open ones alone.
+
+use ledger::model::{LocalClock, QuotaKind, QuotaUnit};
+use std::ops::Range;
+use store::calendar::Calendar;
+use store::db::Database;
+use store::identity::StoreError;
+use store::usage::{Bound, By, Only, Period, ReportRow, SummaryError, UsageSum, usage_report};
+
+const QUARTER_US: u64 = 900_000_000;
+/// No window but that of a quota in all is longer.
+const WINDOW_QUARTERS_MAX: u64 = 32 * 96;
+
+/// The window of a quota at a moment, for a tenant with this clock.
+pub(crate) fn window_at(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
+    let windows = calendar.windows(wall_us);
+    clock.map_or(windows, |clock| windows.at(clock.ahead)).of(kind)
+}
+
+/// When that window began.
+pub(crate) fn window_begins_us(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
+    if kind.is_total() {
+        return 0;
+    }
+    let window = window_at(calendar, clock, kind, wall_us);
+    let (mut before, mut within) = ((wall_us / QUARTER_US).saturating_sub(WINDOW_QUARTERS_MAX), wall_us / QUARTER_US);
+    while within - before > 1 {
+        let middle = before.midpoint(within);
+        if window_at(calendar, clock, kind, middle * QUARTER_US) == window { within = middle } else { before = middle }
+    }
+    within * QUARTER_US
+}
+
+/// What a quota counts of some calls.
+pub(crate) fn counted_of(kind: QuotaKind, sum: &UsageSum) -> u64 {
+    match kind.unit() {
+        QuotaUnit::Tokens => sum.charged_tokens,
+        QuotaUnit::Money => u64::try_from(sum.cost_nano_usd).unwrap_or(0),
+        QuotaUnit::Requests => sum.calls,
+    }
+}
+
+/// What was used between two moments; to the quarter of an hour where only sums are kept of that time.
+pub(crate) async fn sums_between(
+    database: &Database,
+    by: &[By],
+    only: &Only,
+    time: Range<u64>,
+    calendar: &Calendar,
+) -> Result<Vec<ReportRow>, StoreError> {
+    let of = |step_us: u64| {
+        let [from, to] =
+            [time.start, time.end].map(|at| Bound::at(if at == u64::MAX { at } else { at / step_us * step_us }));
+        usage_report(database, by, only, Period { from, to }, calendar)
+    };
+    let rows = match of(1).await {
+        Err(SummaryError::OnlySum) => of(QUARTER_US).await,
+        rows => rows,
+    };
+    rows.map_err(|error| match error {
+        SummaryError::Database(error) => error.into(),
+        other => StoreError::Invalid { field: "from or to", problem: other.to_string() },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::model::QuotaWindow::{Day, Hour, Month, Total, Week};
+
+    #[test]
+    fn a_window_begins_where_its_tenant_lives() {
+        let us = |time: &str| u64::try_from(time.parse::<jiff::Timestamp>().unwrap().as_microsecond()).unwrap();
+        let (berlin, now) = (Calendar::of("Europe/Berlin").unwrap(), us("2026-12-24T13:10:00Z"));
+        let begins = [Hour, Day, Week, Month, Total].map(|window| window_begins_us(&berlin, None, window.money(), now));
+        let expected = ["12-24T13", "12-23T23", "12-20T23", "11-30T23"].map(|at| us(&format!("2026-{at}:00:00Z")));
+        assert_eq!((&begins[..4], begins[4]), (&expected[..], 0));
+        let kathmandu = Some(LocalClock { ahead: 23, since: 0 });
+        assert_eq!(window_begins_us(&berlin, kathmandu, Day.tokens(), now), us("2026-12-23T18:15:00Z"));
+    }
+}

@@ -1,0 +1,169 @@
+//! The limits of today, and what a scenario changes of them.
+
+use crate::quotas::QuotaLedger;
+use crate::tenants::Tenant;
+use crate::time_rule_views::{hours, own_limits};
+use engine::App;
+use engine::admission::Options;
+use ledger::model::{BucketLimit, PoolLimits, Rate, Scope, TimeRule, TimedKind, TimedSubject};
+use replay::Setup;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use store::identity::LimitsChange;
+
+const MINUTE_US: u128 = 60_000_000;
+
+/// The limits that hold, as far as the ledger and the configuration have them.
+pub(crate) struct Today {
+    /// Of each pool: its own limits where no rule by time says otherwise, and what its provider says.
+    pools: BTreeMap<Arc<str>, [PoolLimits; 2]>,
+    /// The pools in which the limits of the targets of a model would stand, where it has several.
+    targets: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    rules: Vec<TimeRule>,
+    options: Options,
+    /// Whether limits count at all, and priorities.
+    pub(crate) has_limits: bool,
+    pub(crate) has_priorities: bool,
+}
+
+/// What is otherwise than today.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Scenario {
+    pub(crate) pools: BTreeMap<Arc<str>, PoolLimits>,
+    /// Models that have so many hundredths of all their limits, those of targets and providers too.
+    pub(crate) scaled: BTreeMap<Arc<str>, u64>,
+    pub(crate) tenants: BTreeMap<Scope, Tenant>,
+    pub(crate) profiles: BTreeMap<String, LimitsChange>,
+    /// Rules by time by their names; none is one that is removed.
+    pub(crate) rules: BTreeMap<Arc<str>, Option<TimeRule>>,
+    /// Values that rules by time leave as they are.
+    pub(crate) kept: BTreeSet<(TimedSubject, TimedKind)>,
+    /// Whether it is noted what each limit does.
+    pub(crate) is_watched: bool,
+}
+
+impl Today {
+    pub(super) fn of(app: &App, quotas: &QuotaLedger) -> Self {
+        let (pools, rules) = quotas.leader.with_state(|state| (state.pools(state.stamp()), state.time_rules().clone()));
+        let pools = pools.into_iter().map(|pool| {
+            let own = own_limits(&rules, &pool.name, pool.limits);
+            (pool.name, [own, pool.provider.limits])
+        });
+        let models = app.pools.all();
+        let targets = models.iter().map(|pool| {
+            let names = pool.targets.iter().map(|target| format!("{}@{}", pool.label, target.name).into());
+            (pool.label.clone(), names.collect())
+        });
+        let mut all = rules.rules().to_vec();
+        for rule in &mut all {
+            rule.sets.retain(|(of, value)| rules.by_hand(of, value.kind()) != Some(true));
+        }
+        let options = Options::of(&app.pools.configured().served);
+        let (has_limits, has_priorities) = (options.enabled, app.priorities.are_enabled());
+        Self { pools: pools.collect(), targets: targets.collect(), rules: all, options, has_limits, has_priorities }
+    }
+
+    /// The limits that a pool has by itself; none where there is no such pool.
+    pub(crate) fn own_limits(&self, scenario: &Scenario, label: &str) -> Option<PoolLimits> {
+        scenario.pools.get(label).copied().or_else(|| self.pools.get(label).map(|[own, _]| *own))
+    }
+
+    /// How many targets a model has.
+    pub(crate) fn target_count(&self, label: &str) -> u64 {
+        self.targets.get(label).map_or(1, |targets| targets.len() as u64)
+    }
+
+    /// Whether some target of a model has limits of its own, or of its provider.
+    pub(crate) fn has_limited_targets(&self, scenario: &Scenario, label: &str) -> bool {
+        self.targets.get(label).into_iter().flatten().any(|name| self.in_force(scenario, name) != PoolLimits::default())
+    }
+
+    fn in_force(&self, scenario: &Scenario, label: &str) -> PoolLimits {
+        let providers = self.pools.get(label).map(|[_, providers]| *providers).unwrap_or_default();
+        least(self.own_limits(scenario, label).unwrap_or_default(), providers)
+    }
+
+    /// What a model takes: its own limits, or what its targets take together where that is less.
+    pub(super) fn pool_limits(&self, scenario: &Scenario, label: &str) -> PoolLimits {
+        if !self.has_limits {
+            return PoolLimits::default();
+        }
+        let targets = self.targets.get(label).into_iter().flatten().map(|name| self.in_force(scenario, name));
+        let limits = least(self.in_force(scenario, label), targets.reduce(sum).unwrap_or_default());
+        scenario.scaled.get(label).map_or(limits, |percent| scaled(limits, *percent))
+    }
+
+    pub(super) fn setup(&self, scenario: &Scenario) -> Setup {
+        let stay = self.rules.iter().filter(|rule| !scenario.rules.contains_key(&rule.name));
+        let rules = stay.chain(scenario.rules.values().flatten()).filter(|_| self.has_limits).filter_map(|rule| {
+            let mut rule = rule.clone();
+            rule.sets.retain(|(of, value)| !scenario.kept.contains(&(of.clone(), value.kind())));
+            hours(&rule.text).map(|hours| (rule, hours))
+        });
+        let Options { policy, queue_depth, calendar, .. } = &self.options;
+        Setup { order: policy.clone(), queue_depth: *queue_depth, rules: rules.collect(), calendar: calendar.clone() }
+    }
+}
+
+impl Scenario {
+    /// What it makes of a tenant.
+    pub(crate) fn tenant<'a>(&'a self, today: &'a Tenant) -> Cow<'a, Tenant> {
+        let tenant = self.tenants.get(&today.scope).unwrap_or(today);
+        match tenant.profile.as_ref().and_then(|name| self.profiles.get(name)) {
+            Some(change) => Cow::Owned(Tenant { limits: change.over(tenant.limits), ..tenant.clone() }),
+            None => Cow::Borrowed(tenant),
+        }
+    }
+}
+
+fn per_min(limit: BucketLimit) -> u64 {
+    u64::try_from(u128::from(limit.rate.units) * MINUTE_US / u128::from(limit.rate.per_us.max(1))).unwrap_or(u64::MAX)
+}
+
+/// The lower of each limit.
+fn least(one: PoolLimits, other: PoolLimits) -> PoolLimits {
+    let lower =
+        |at: usize| [one, other].into_iter().filter_map(|of| of.rates()[at]).min_by_key(|limit| per_min(*limit));
+    let concurrent = one.concurrent.into_iter().chain(other.concurrent).min();
+    PoolLimits { concurrent, ..one.with_rates(std::array::from_fn(lower)) }
+}
+
+/// What two take together; without a limit where one of them has none.
+fn sum(one: PoolLimits, other: PoolLimits) -> PoolLimits {
+    let both = |at: usize| {
+        let (one, other) = (one.rates()[at]?, other.rates()[at]?);
+        let rate = Rate::per_min(per_min(one).saturating_add(per_min(other)));
+        Some(BucketLimit { rate, burst: one.burst.saturating_add(other.burst) })
+    };
+    let concurrent = one.concurrent.zip(other.concurrent).map(|(one, other)| one.saturating_add(other));
+    PoolLimits { concurrent, ..one.with_rates(std::array::from_fn(both)) }
+}
+
+fn scaled(limits: PoolLimits, percent: u64) -> PoolLimits {
+    let scale = |amount: u64| amount.saturating_mul(percent).saturating_add(50) / 100;
+    let bucket =
+        |limit: BucketLimit| BucketLimit { rate: Rate::per_min(scale(per_min(limit))), burst: scale(limit.burst) };
+    PoolLimits {
+        concurrent: limits.concurrent.map(scale),
+        ..limits.with_rates(limits.rates().map(|limit| limit.map(bucket)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn targets_take_the_sum_of_what_each_of_them_limits() {
+        let of = |per_sec: u64, concurrent| PoolLimits {
+            tokens: (per_sec > 0).then(|| BucketLimit { rate: Rate::per_sec(per_sec), burst: per_sec }),
+            concurrent,
+            ..PoolLimits::default()
+        };
+        let shown = |limits: PoolLimits| (limits.tokens.map(|limit| (per_min(limit), limit.burst)), limits.concurrent);
+        assert_eq!(shown(sum(of(10, Some(2)), of(20, None))), (Some((1_800, 30)), None));
+        assert_eq!(shown(least(of(0, Some(8)), sum(of(10, Some(2)), of(20, Some(3))))), (Some((1_800, 30)), Some(5)));
+        assert_eq!(shown(scaled(of(10, Some(6)), 133)), (Some((798, 13)), Some(8)));
+    }
+}

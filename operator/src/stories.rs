@@ -1,0 +1,155 @@
+//! The story of a request: finds what was decided of it, and who else had a part in that. What of it somebody may see is said in `admin/why.rs`.
+
+mod others;
+mod sentences;
+
+pub(crate) use others::{Others, Share};
+pub(crate) use sentences::{Names, sentences};
+
+use crate::error::AdminError;
+use crate::recorded::RecordedTime;
+use base::clock::wall_us;
+use std::time::Duration;
+use store::identity::Identity;
+use store::usage::decisions::{End, Entry, Head, SLOT_US, Slot, Who, slot_of};
+
+/// A request that has just ended is on its way to the database: for so long it is looked for, if it came within the last hour.
+const AGAIN: Duration = Duration::from_millis(100);
+const TRIES: u32 = 8;
+const FRESH_US: u64 = 3_600_000_000;
+
+/// How far around a time of day requests are looked for: first near it, as people read a clock.
+const AROUND_US: [u64; 2] = [90_000_000, 900_000_000];
+/// Entries that are read for one story at the most, so that it is told within a second.
+const READ_MAX: u64 = 300_000;
+
+/// What was decided of one request.
+#[derive(Clone, Debug)]
+pub(crate) struct Story {
+    /// Its tries in their order; one at least.
+    pub(crate) tries: Vec<(Head, Entry)>,
+    /// Refusals that are one record with its own.
+    pub(crate) equal: u64,
+    /// Its own id was not written down, since it came in a flood: this is the first of those that were counted with it.
+    pub(crate) is_of_flood: bool,
+}
+
+/// The requests of a key around a time of day.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Around {
+    pub(crate) within_us: u64,
+    pub(crate) requests: u64,
+    pub(crate) refused: u64,
+    pub(crate) waited: u64,
+}
+
+impl Story {
+    fn of(slot: &Slot, entries: &[Entry]) -> Option<Self> {
+        let last = entries.last()?;
+        let tries = entries.iter().map(|entry| (slot.heads[entry.head].clone(), *entry)).collect();
+        Some(Self {
+            tries,
+            equal: slot.heads[last.head].refusal.as_ref().map_or(0, |_| slot.count_like(last)),
+            is_of_flood: false,
+        })
+    }
+
+    /// The story of the request with this id.
+    pub(crate) async fn by_id(identity: &Identity, id: [u8; 16]) -> Result<Option<Self>, AdminError> {
+        let begins_us = slot_of(&id).saturating_mul(SLOT_US);
+        let is_fresh = wall_us().abs_diff(begins_us) < FRESH_US;
+        for tries_left in (0..if is_fresh { TRIES } else { 1 }).rev() {
+            // A flood may have begun in the slot before.
+            let mut records =
+                RecordedTime::of(identity, begins_us.saturating_sub(SLOT_US)..begins_us.saturating_add(1)).await?;
+            let mut flood = None;
+            while let Some(slots) = records.next().await? {
+                for slot in &slots {
+                    if let Some(entries) = slot.requests().find(|entries| entries[0].request == id) {
+                        return Ok(Self::of(slot, entries));
+                    }
+                    flood = flood.or_else(|| Self::in_flood(slot, id));
+                }
+            }
+            if tries_left == 0 {
+                return Ok(flood);
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+        Ok(None)
+    }
+
+    /// The flood that its process counted when a request came, if there was only one.
+    fn in_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
+        let mut floods = slot.entries.iter().filter(|entry| {
+            let End::Refused(refused) = entry.facts.end else { return false };
+            let came_us = Entry { request: id, ..**entry }.came_us();
+            let is_within = (entry.came_us()..=entry.came_us() + refused.more_within_us + 1_000).contains(&came_us);
+            refused.more > 0 && entry.request[6..12] == id[6..12] && is_within
+        });
+        let only = floods.next().filter(|first| floods.all(|other| other.head == first.head))?;
+        Self::of(slot, &[*only]).map(|story| Self { is_of_flood: true, ..story })
+    }
+
+    /// Of somebody's requests around a moment the one that most wants explaining: the nearest refusal, else the longest wait, else the nearest.
+    pub(crate) async fn near(
+        identity: &Identity,
+        at_us: u64,
+        is_theirs: impl Fn(Who) -> bool,
+    ) -> Result<Option<(Self, Around)>, AdminError> {
+        for within_us in AROUND_US {
+            let time = at_us.saturating_sub(within_us)..at_us.saturating_add(within_us);
+            let (mut records, mut around) =
+                (RecordedTime::of(identity, time.clone()).await?, Around { within_us, ..Around::default() });
+            records.keep_near(at_us, READ_MAX);
+            let mut best: Option<(_, Self)> = None;
+            while let Some(slots) = records.next().await? {
+                for slot in &slots {
+                    let theirs = slot
+                        .requests()
+                        .filter(|tries| is_theirs(slot.heads[tries[0].head].who) && time.contains(&tries[0].came_us()));
+                    let ranked = theirs
+                        .filter_map(|tries| Some((around.count(tries, at_us)?, tries)))
+                        .max_by_key(|(rank, _)| *rank);
+                    if let Some((rank, tries)) =
+                        ranked.filter(|(rank, _)| best.as_ref().is_none_or(|(known, _)| rank > known))
+                    {
+                        best = Self::of(slot, tries).map(|story| (rank, story));
+                    }
+                }
+            }
+            if let Some((_, story)) = best {
+                return Ok(Some((story, around)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Its last try.
+    pub(crate) fn last(&self) -> &(Head, Entry) {
+        &self.tries[self.tries.len() - 1]
+    }
+
+    /// The try that met a limit: the one that was refused, or that waited longest.
+    pub(crate) fn held_up(&self) -> Option<&(Head, Entry)> {
+        let met = self.tries.iter().filter(|(head, _)| head.limit.is_some());
+        met.max_by_key(|(head, entry)| (head.refusal.is_some(), entry.facts.wait.us))
+    }
+
+    /// How long it waited for capacity in all.
+    pub(crate) fn wait_us(&self) -> u64 {
+        self.tries.iter().map(|(_, entry)| entry.facts.queued_us()).sum()
+    }
+}
+
+impl Around {
+    /// Counts a request, and says how much it wants explaining.
+    fn count(&mut self, tries: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
+        let (last, wait_us) = (tries.last()?, tries.iter().map(|entry| entry.facts.queued_us()).sum::<u64>());
+        let is_refused = matches!(last.facts.end, End::Refused(_));
+        self.requests += last.facts.count();
+        self.refused += if is_refused { last.facts.count() } else { 0 };
+        self.waited += u64::from(wait_us > 0);
+        Some((is_refused, if is_refused { 0 } else { wait_us }, u64::MAX - last.came_us().abs_diff(at_us)))
+    }
+}

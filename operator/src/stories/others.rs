@@ -1,0 +1,125 @@
+//! Who held the limit that a request met, and who went first while it waited: by the records of all nodes, and of a quota by the sums of usage.
+
+use super::READ_MAX;
+use crate::error::AdminError;
+use crate::quota_sums::{counted_of, sums_between, window_begins_us};
+use crate::recorded::RecordedTime;
+use crate::tenants::Tenants;
+use ledger::model::{Dimension, QuotaKind, Scope, ScopeKind, Spend};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use store::calendar::Calendar;
+use store::identity::{Identity, Size, parse_id};
+use store::usage::decisions::{End, Entry, Head, LimitMet, LimitOf, Who, dimension_number};
+use store::usage::{By, Only};
+
+/// What took a rate is counted over so long before the request.
+const RATE_US: u64 = 60_000_000;
+/// So long before a request those may have come that ran, or waited, when it did.
+const BEFORE_US: u64 = 600_000_000;
+
+/// Who else had a part in it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Others {
+    /// Who held the limit when the request came, the largest part first.
+    pub(crate) held_by: Vec<Share>,
+    /// Since when that is counted; none where it is what ran at that moment.
+    pub(crate) since_us: Option<u64>,
+    /// Who was served while it waited.
+    pub(crate) went_first: Vec<Share>,
+    /// Whether there were more requests around it than are read.
+    pub(crate) is_partial: bool,
+}
+
+/// The part of one caller.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Share {
+    pub(crate) who: Who,
+    pub(crate) requests: u64,
+    /// Of what the limit counts.
+    pub(crate) amount: u64,
+}
+
+type Shares = BTreeMap<Who, (u64, u64)>;
+
+impl Others {
+    /// Of the try of a request that met a limit.
+    pub(crate) async fn of(
+        identity: &Identity,
+        calendar: &Calendar,
+        (head, entry): &(Head, Entry),
+    ) -> Result<Self, AdminError> {
+        let Some(limit) = &head.limit else { return Ok(Self::default()) };
+        match (limit.dimension(), limit.scope().map(|scope| (scope, head.who.owner_of(scope)))) {
+            // A session, or an allowance of the gateway's own.
+            (_, Some((_, None))) => Ok(Self::default()),
+            (Dimension::Quota(kind), Some((scope, Some(owner)))) => {
+                of_quota(identity, calendar, (scope, owner, kind), entry.decided_us()).await
+            }
+            _ => of_records(identity, head, limit, entry).await,
+        }
+    }
+}
+
+async fn of_records(identity: &Identity, own: &Head, limit: &LimitMet, entry: &Entry) -> Result<Others, AdminError> {
+    let (at_us, decided_us, dimension) = (entry.at_us, entry.decided_us(), limit.dimension());
+    let since_us = (dimension != Dimension::Concurrent).then(|| at_us.saturating_sub(RATE_US));
+    let mut records = RecordedTime::of(identity, at_us.saturating_sub(BEFORE_US)..decided_us.saturating_add(1)).await?;
+    let is_partial = records.keep_near(at_us, READ_MAX);
+    let is_under = |head: &Head| match (&limit.of, limit.scope()) {
+        (LimitOf::Pool(_), _) => head.terms.pool == own.terms.pool,
+        (_, scope) => scope.is_some_and(|scope| head.who.owner_of(scope).is_some()),
+    };
+    let (mut held_by, mut went_first) = (Shares::new(), Shares::new());
+    while let Some(slots) = records.next().await? {
+        for (head, other) in slots.iter().flat_map(|slot| slot.decisions()) {
+            let (End::Called(call), began_us) = (other.facts.end, other.decided_us()) else { continue };
+            if began_us > decided_us || other.request == entry.request || !is_under(head) {
+                continue;
+            }
+            let holds = since_us.map_or(began_us.saturating_add(call.took_us) > at_us, |since_us| began_us >= since_us);
+            let shares = match began_us > at_us && entry.facts.queued_us() > 0 {
+                true => &mut went_first,
+                false if holds => &mut held_by,
+                false => continue,
+            };
+            let rates = Spend::from(call.charged).rates(1);
+            let (requests, amount) = shares.entry(head.who).or_default();
+            *requests += 1;
+            *amount = amount.saturating_add(rates.get(usize::from(dimension_number(dimension))).copied().unwrap_or(1));
+        }
+    }
+    Ok(Others { held_by: largest_first(held_by), since_us, went_first: largest_first(went_first), is_partial })
+}
+
+async fn of_quota(
+    identity: &Identity,
+    calendar: &Calendar,
+    (scope, owner, kind): (Scope, Scope, QuotaKind),
+    at_us: u64,
+) -> Result<Others, AdminError> {
+    let tenant = Tenants::new(identity).get(owner).await?;
+    let clock = tenant.as_ref().and_then(|tenant| tenant.limits.tenant(owner, 0).clock);
+    let groups = tenant.iter().flat_map(|tenant| &tenant.groups).map(|(group, _)| group);
+    let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
+    let (since_us, calendar) = (window_begins_us(calendar, clock, kind, at_us), calendar.clone());
+    let of = |kind: ScopeKind| (owner.kind == kind).then_some(owner.id);
+    let only =
+        Only { key: of(ScopeKind::Key), user: of(ScopeKind::User), team: of(ScopeKind::Team), ..Only::default() };
+    let rows = identity.report(Size::Page, async move |database| {
+        sums_between(&database, &[By::Key, By::User, By::Team, By::Model], &only, since_us..at_us, &calendar).await
+    });
+    let mut shares = Shares::new();
+    for row in rows.await?.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.of[3]))) {
+        let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.of[at]));
+        let (requests, amount) = shares.entry(Who { key, user, team }).or_default();
+        (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(counted_of(kind, &row.sum)));
+    }
+    Ok(Others { held_by: largest_first(shares), since_us: Some(since_us), ..Others::default() })
+}
+
+fn largest_first(shares: Shares) -> Vec<Share> {
+    let mut all: Vec<_> = shares.into_iter().map(|(who, (requests, amount))| Share { who, requests, amount }).collect();
+    all.sort_by_key(|share| Reverse((share.amount, share.requests)));
+    all
+}

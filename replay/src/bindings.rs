@@ -1,0 +1,187 @@
+//! What each limit does in a run: how near requests come to it, on how many days it holds them up, and who waits behind whom.
+
+use crate::arrivals::Arrival;
+use crate::party::Party;
+use ledger::model::{Dimension, LocalClock, PoolId, PoolLimits, QuotaKind, Scope, TenantLimits, Windows};
+use std::collections::BTreeMap;
+use store::usage::decisions::{LimitMet, LimitOf, dimension_number};
+
+const MINUTE_US: u64 = 60_000_000;
+const RATES: [Dimension; 4] = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
+
+/// Who has waited for less waits for the leader, and behind nobody.
+const WAITS_AFTER_US: u64 = 50_000;
+/// Of more keys that wait at once only so many are looked at with each request on average.
+const KEYS_AT_ONCE: u64 = 16;
+
+/// What the limits of a run do.
+#[derive(Debug, Default)]
+pub struct Bindings {
+    /// Every limit that a request came under.
+    pub limits: Vec<LimitUse>,
+    /// How often a request of the second key began or ended at a model while the first key waited for it.
+    pub behind: BTreeMap<(Scope, Scope), u64>,
+    places: BTreeMap<(LimitOf, u8), usize>,
+    /// Of each stream: its key, its pool, and the places of its limits.
+    streams: Vec<(Scope, PoolId, Vec<usize>)>,
+    /// How many requests of each key wait for a pool, and since when some do.
+    waiting: BTreeMap<PoolId, BTreeMap<Scope, (u64, u64)>>,
+    moves: u64,
+}
+
+/// What one limit did.
+#[derive(Clone, Debug)]
+pub struct LimitUse {
+    /// The limit, where no rule by time says otherwise.
+    pub limit: LimitMet,
+    /// The most that was taken of it: at once, in a minute, or in one of its windows.
+    pub peak: u64,
+    /// Requests that it refused.
+    pub refused: u64,
+    /// Requests that waited for it, and were served.
+    pub waited: u64,
+    /// How long these waited together.
+    pub wait_us: u64,
+    /// Days on which it did either.
+    pub days_bound: u64,
+    /// Days on which any request came under it.
+    pub days_used: u64,
+    last_days: [u64; 2],
+    clock: Option<LocalClock>,
+    window: u64,
+    taken: u64,
+}
+
+impl LimitUse {
+    /// The part of the limit that was taken at the most, in percent.
+    pub fn peak_percent(&self) -> u64 {
+        let (most, per_us) = (u128::from(self.limit.most), u128::from(self.limit.per_us));
+        let most = if per_us > 0 { most * u128::from(MINUTE_US) / per_us } else { most };
+        u64::try_from((u128::from(self.peak) * 100).div_ceil(most.max(1))).unwrap_or(u64::MAX)
+    }
+
+    fn note_day(&mut self, day: u64, is_bound: bool) {
+        self.days_used += u64::from(std::mem::replace(&mut self.last_days[0], day) != day);
+        self.days_bound += u64::from(is_bound && std::mem::replace(&mut self.last_days[1], day) != day);
+    }
+
+    fn take(&mut self, window: u64, amount: u64) {
+        let before = if std::mem::replace(&mut self.window, window) == window { self.taken } else { 0 };
+        self.taken = before.saturating_add(amount);
+        self.peak = self.peak.max(self.taken);
+    }
+
+    fn window_of(&self, kind: QuotaKind, windows: Windows) -> u64 {
+        self.clock.map_or(windows, |clock| windows.at(clock.ahead)).of(kind)
+    }
+}
+
+impl Bindings {
+    pub(crate) fn add(&mut self, party: &Party, pool: PoolId) {
+        // A pool has the limits that a tenant has, without quotas.
+        let PoolLimits { tokens, requests, concurrent, input_tokens, output_tokens } = party.pool_limits;
+        let none = TenantLimits::unlimited(party.key, 0);
+        let of_pool = TenantLimits { requests, tokens, concurrent, input_tokens, output_tokens, ..none };
+        let owners = party.tenants.iter().map(|limits| (limits.scope.into(), limits));
+        let mut places = Vec::new();
+        for (of, limits) in owners.chain([(LimitOf::Pool(party.pool.clone()), &of_pool)]) {
+            let quotas = limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, _)| kind.dimension());
+            for dimension in RATES.into_iter().chain([Dimension::Concurrent]).chain(quotas) {
+                let mut limit = LimitMet::of_tenant(limits, dimension);
+                limit.of = of.clone();
+                if limit.most > 0 {
+                    places.push(self.place(limit, limits.clock));
+                }
+            }
+        }
+        for before in &party.used_before {
+            if let Some(place) =
+                self.places.get(&(before.limits.scope.into(), dimension_number(before.kind.dimension())))
+            {
+                self.limits[*place].take(before.window, before.used);
+            }
+        }
+        self.streams.push((party.key, pool, places));
+    }
+
+    fn place(&mut self, limit: LimitMet, clock: Option<LocalClock>) -> usize {
+        *self.places.entry((limit.of.clone(), dimension_number(limit.dimension()))).or_insert_with(|| {
+            self.limits.push(LimitUse {
+                limit,
+                peak: 0,
+                refused: 0,
+                waited: 0,
+                wait_us: 0,
+                days_bound: 0,
+                days_used: 0,
+                last_days: [0; 2],
+                clock,
+                window: 0,
+                taken: 0,
+            });
+            self.limits.len() - 1
+        })
+    }
+
+    pub(crate) fn served(&mut self, arrival: &Arrival, now_us: u64, windows: Windows) {
+        for place in &self.streams[arrival.stream].2 {
+            let one = &mut self.limits[*place];
+            match one.limit.dimension() {
+                Dimension::Concurrent => one.take(0, 1),
+                Dimension::Quota(kind) => one.take(one.window_of(kind, windows), kind.of(arrival.used)),
+                rate => one.take(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))]),
+            }
+            if arrival.is_inside {
+                one.note_day(windows.day, false);
+            }
+        }
+        self.moved(arrival.stream, now_us);
+    }
+
+    pub(crate) fn ended(&mut self, stream: usize, now_us: u64) {
+        for place in &self.streams[stream].2 {
+            let one = &mut self.limits[*place];
+            one.taken -= u64::from(one.limit.dimension() == Dimension::Concurrent);
+        }
+        self.moved(stream, now_us);
+    }
+
+    /// A limit has made a request wait for so long, or has refused it.
+    pub(crate) fn bound(&mut self, (of, dimension): (LimitOf, Dimension), wait_us: Option<u64>, day: u64) {
+        // One that only a rule by time sets is new here.
+        let place = self.place(LimitMet::unknown(of, dimension), None);
+        let one = &mut self.limits[place];
+        match wait_us {
+            Some(wait_us) => (one.waited, one.wait_us) = (one.waited + 1, one.wait_us.saturating_add(wait_us)),
+            None => one.refused += 1,
+        }
+        one.note_day(day, true);
+    }
+
+    pub(crate) fn waits(&mut self, stream: usize, now_us: u64) {
+        let (key, pool, _) = self.streams[stream];
+        self.waiting.entry(pool).or_default().entry(key).or_insert((0, now_us)).0 += 1;
+    }
+
+    pub(crate) fn waits_no_more(&mut self, stream: usize) {
+        let (key, pool, _) = self.streams[stream];
+        let Some(keys) = self.waiting.get_mut(&pool) else { return };
+        match keys.get_mut(&key) {
+            Some((count, _)) if *count > 1 => *count -= 1,
+            _ => drop(keys.remove(&key)),
+        }
+    }
+
+    /// A request of a stream has begun or ended: whoever waits for its pool has waited behind it.
+    fn moved(&mut self, stream: usize, now_us: u64) {
+        let (key, pool, _) = self.streams[stream];
+        let Some(keys) = self.waiting.get(&pool).filter(|keys| !keys.is_empty()) else { return };
+        let every = (keys.len() as u64).div_ceil(KEYS_AT_ONCE);
+        self.moves += 1;
+        if self.moves.is_multiple_of(every) {
+            for (waiter, _) in keys.iter().filter(|(_, (_, since_us))| now_us > since_us + WAITS_AFTER_US) {
+                *self.behind.entry((*waiter, key)).or_default() += every;
+            }
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! One run over recorded requests: each asks, waits and ends as it would at a node, and the ledger decides.
+
+use crate::arrivals::{Arrival, Batch};
+use crate::bindings::Bindings;
+use crate::group::{Group, Setup};
+use crate::party::{KeyPriority, Party, UsedBefore};
+use crate::tally::Tally;
+use ledger::entry::{Op, Request};
+use ledger::holder::{Decision, Ticket, WaitId, WaitOutcome};
+use ledger::model::{Dimension, PoolId, Priority, QuotaKind, QuotaUnit, Scope, Spend, Tenants};
+use std::collections::BTreeMap;
+use store::usage::decisions::{LimitMet, LimitOf};
+
+/// How soon a request looks again whether those that run have left enough of a quota.
+const LOOK_AGAIN_US: u64 = 50_000;
+
+/// A run.
+#[derive(Debug)]
+pub struct Run {
+    group: Group,
+    seats: Vec<Seat>,
+    waiting: BTreeMap<WaitId, Box<Try>>,
+    /// How many wait, by node, pool and priority.
+    depths: BTreeMap<(u64, PoolId, u8), usize>,
+    /// What is to happen, by its time and a number of its own.
+    timers: BTreeMap<(u64, u64), Timer>,
+    next_timer: u64,
+    tallies: Vec<Tally>,
+    bindings: Option<Bindings>,
+}
+
+/// What a run came to.
+#[derive(Debug)]
+pub struct Replayed {
+    /// For each stream.
+    pub tallies: Vec<Tally>,
+    /// What its limits did, where that was asked for.
+    pub bindings: Option<Bindings>,
+}
+
+/// A party, as it stands while some version of the rules by time is in force.
+#[derive(Debug)]
+struct Seat {
+    party: Party,
+    pool: PoolId,
+    rules_version: Option<u64>,
+    tenants: Tenants,
+    priority: Option<KeyPriority>,
+}
+
+/// A request that is not decided on.
+#[derive(Debug)]
+struct Try {
+    arrival: Arrival,
+    /// What it asks for by now.
+    spend: Spend,
+    priority: u8,
+    /// Whether it has waited for what others hold of a quota.
+    was_held_up: bool,
+    /// The end of its wait among the timers.
+    timer: (u64, u64),
+}
+
+#[derive(Debug)]
+enum Timer {
+    /// A call of a stream ends.
+    End(Box<(Ticket, Spend, usize)>),
+    /// A request has waited as long as it may.
+    Timeout(WaitId),
+    /// A request looks at a quota again.
+    Look(Box<Try>, Scope, QuotaKind),
+}
+
+impl Run {
+    /// A run that begins at this moment of the wall clock; with `is_watched` it notes what each limit does.
+    pub fn new(setup: Setup, begins_us: u64, is_watched: bool) -> Self {
+        Self {
+            group: Group::new(setup, begins_us),
+            seats: Vec::new(),
+            waiting: BTreeMap::new(),
+            depths: BTreeMap::new(),
+            timers: BTreeMap::new(),
+            next_timer: 0,
+            tallies: Vec::new(),
+            bindings: is_watched.then(Bindings::default),
+        }
+    }
+
+    /// Learns what binds the next stream.
+    pub fn add(&mut self, party: Party) {
+        let pool = self.group.pool(&party.pool, party.pool_limits);
+        party.tenants.iter().for_each(|own| self.group.introduce(own));
+        for &UsedBefore { limits, kind, window, used } in &party.used_before {
+            if limits.windows(self.group.state.windows()).of(kind) == window {
+                let delta = i64::try_from(used).unwrap_or(i64::MAX);
+                self.group.apply(vec![Op::AdjustQuota { limits, kind, delta, by: "".into() }]);
+            }
+        }
+        self.bindings.iter_mut().for_each(|bindings| bindings.add(&party, pool));
+        self.seats.push(Seat { party, pool, rules_version: None, tenants: Tenants::default(), priority: None });
+        self.tallies.push(Tally::default());
+    }
+
+    /// Has the next requests ask; their parties must be known.
+    pub fn take(&mut self, batch: &Batch) {
+        self.group.round_us = batch.round_us;
+        for arrival in &batch.arrivals {
+            while self.step(arrival.at_us) {}
+            self.group.now_us = self.group.now_us.max(arrival.at_us);
+            let spend = arrival.size.reserved.into();
+            self.ask(Try { arrival: *arrival, spend, priority: 0, was_held_up: false, timer: (0, 0) });
+        }
+    }
+
+    /// Goes on until every request has ended.
+    pub fn end(mut self) -> Replayed {
+        while !self.timers.is_empty() && self.step(u64::MAX) {}
+        Replayed { tallies: self.tallies, bindings: self.bindings }
+    }
+
+    /// Does the next thing, unless it is later than this.
+    fn step(&mut self, until_us: u64) -> bool {
+        let (of_group, of_timer) = (self.group.next_us(), self.timers.keys().next().map_or(u64::MAX, |timer| timer.0));
+        if of_group.min(of_timer) > until_us {
+            return false;
+        }
+        self.group.now_us = self.group.now_us.max(of_group.min(of_timer));
+        if of_group < of_timer {
+            self.group.step().into_iter().for_each(|(id, outcome)| self.decided(id, outcome));
+            return true;
+        }
+        match self.timers.pop_first().map(|(_, timer)| timer) {
+            Some(Timer::End(call)) => {
+                let (ticket, used, stream) = *call;
+                self.group.holder.settle(ticket, used);
+                self.bindings.iter_mut().for_each(|bindings| bindings.ended(stream, self.group.now_us));
+            }
+            Some(Timer::Timeout(id)) => {
+                self.group.holder.leave(id);
+                self.stop_waiting(id).into_iter().for_each(|one| self.refuse_for_pool(&one, None));
+            }
+            Some(Timer::Look(one, scope, kind)) => self.make_room(*one, scope, kind),
+            None => {}
+        }
+        self.group.send();
+        true
+    }
+
+    fn ask(&mut self, mut one: Try) {
+        let (arrival, last) = (&one.arrival, self.group.setup.order.levels.saturating_sub(1));
+        let seat = &mut self.seats[arrival.stream];
+        seat.follow(&self.group);
+        one.priority = seat.priority.map_or(arrival.priority, |key| key.of(arrival.chosen_priority)).min(last);
+        let request = Request {
+            pool: seat.pool,
+            priority: Priority(one.priority),
+            spend: one.spend,
+            weight: arrival.size.prompt_tokens.saturating_add(one.spend.output_tokens.saturating_mul(2)),
+            tenant: Some(seat.party.key),
+            tenants: seat.tenants.clone(),
+        };
+        let now = self.group.boot();
+        match self.group.holder.admit(now, &request) {
+            Decision::Go(ticket) => self.serve(&one, ticket, false),
+            Decision::Wait(id) => self.wait(id, one, request.pool),
+            Decision::Never { dimension, .. } => self.refuse_for_pool(&one, Some(dimension)),
+            Decision::NoPool => self.refuse_for_pool(&one, None),
+        }
+        self.group.send();
+    }
+
+    fn wait(&mut self, id: WaitId, mut one: Try, pool: PoolId) {
+        let depth = self.depths.entry((one.arrival.node, pool, one.priority)).or_default();
+        if *depth >= self.group.setup.queue_depth {
+            self.group.holder.leave(id);
+            return self.refuse_for_pool(&one, None);
+        }
+        *depth += 1;
+        one.timer = self.set(one.arrival.at_us.saturating_add(one.arrival.wait_us_max), Timer::Timeout(id));
+        self.bindings.iter_mut().for_each(|bindings| bindings.waits(one.arrival.stream, self.group.now_us));
+        self.waiting.insert(id, Box::new(one));
+    }
+
+    fn stop_waiting(&mut self, id: WaitId) -> Option<Box<Try>> {
+        let one = self.waiting.remove(&id)?;
+        self.timers.remove(&one.timer);
+        let place = (one.arrival.node, self.seats[one.arrival.stream].pool, one.priority);
+        self.depths.entry(place).and_modify(|depth| *depth -= 1);
+        self.bindings.iter_mut().for_each(|bindings| bindings.waits_no_more(one.arrival.stream));
+        Some(one)
+    }
+
+    fn decided(&mut self, id: WaitId, outcome: WaitOutcome) {
+        let Some(one) = self.stop_waiting(id) else { return };
+        match outcome {
+            WaitOutcome::Granted { ticket, position, .. } => self.serve(&one, ticket, position.is_some()),
+            WaitOutcome::Refused { scope, dimension: Dimension::Quota(kind), .. }
+                if kind.unit() != QuotaUnit::Requests =>
+            {
+                self.make_room(*one, scope, kind);
+            }
+            WaitOutcome::Refused { scope, dimension, .. } => self.refuse(&one, Some((scope.into(), dimension))),
+        }
+    }
+
+    /// A request that a quota has no room for at worst holds less, waits for those that run, or is refused, as in `api/src/quota_room.rs`.
+    fn make_room(&mut self, mut one: Try, scope: Scope, kind: QuotaKind) {
+        let (size, now_us) = (one.arrival.size, self.group.now_us);
+        let limits = self.seats[one.arrival.stream].tenants.iter().find(|limits| limits.scope == scope);
+        let room = limits.and_then(|limits| self.group.state.quota_room(limits, kind));
+        let (held, needed) =
+            (kind.of(one.spend), if kind.is_money() { size.least_nano_usd } else { size.least_tokens });
+        let is_late = now_us >= one.arrival.at_us.saturating_add(one.arrival.wait_us_max);
+        let Some(room) = room.filter(|room| needed <= room.unused && !is_late) else {
+            return self.refuse(&one, Some((scope.into(), kind.dimension())));
+        };
+        let is_lower = needed < held && needed <= room.free();
+        if is_lower || one.was_held_up && held <= room.free() {
+            if is_lower && kind.is_money() {
+                one.spend.cost_nano_usd = needed;
+            } else if is_lower {
+                let tokens = one.spend.tokens.min(needed);
+                let output_tokens = one.spend.output_tokens.min(tokens);
+                one.spend = Spend { tokens, output_tokens, extra_tokens: needed - tokens, ..one.spend };
+            }
+            return self.ask(one);
+        }
+        self.set(now_us + LOOK_AGAIN_US, Timer::Look(Box::new(Try { was_held_up: true, ..one }), scope, kind));
+    }
+
+    fn serve(&mut self, one: &Try, ticket: Ticket, was_queued: bool) {
+        let (arrival, now_us) = (&one.arrival, self.group.now_us);
+        let wait_us = if was_queued || one.was_held_up { now_us.saturating_sub(arrival.at_us) } else { 0 };
+        if arrival.is_inside {
+            let tally = &mut self.tallies[arrival.stream];
+            tally.charge(arrival.used);
+            if arrival.is_first {
+                tally.serve(wait_us);
+            }
+        }
+        let limit = if was_queued && arrival.is_inside { self.tightest(one, None) } else { None };
+        if let Some(bindings) = &mut self.bindings {
+            let windows = self.group.state.windows();
+            bindings.served(arrival, now_us, windows);
+            limit.into_iter().for_each(|limit| bindings.bound(limit, Some(wait_us), windows.day));
+        }
+        self.set(now_us.saturating_add(arrival.took_us), Timer::End(Box::new((ticket, arrival.used, arrival.stream))));
+    }
+
+    fn refuse_for_pool(&mut self, one: &Try, dimension: Option<Dimension>) {
+        self.refuse(one, self.tightest(one, dimension));
+    }
+
+    fn refuse(&mut self, one: &Try, limit: Option<(LimitOf, Dimension)>) {
+        if one.arrival.is_inside && one.arrival.is_first {
+            self.tallies[one.arrival.stream].refuse();
+            if let (Some(bindings), Some(limit)) = (&mut self.bindings, limit) {
+                bindings.bound(limit, None, self.group.state.windows().day);
+            }
+        }
+    }
+
+    /// The limit of its pool that holds a request up, where anybody wants to know.
+    fn tightest(&self, one: &Try, dimension: Option<Dimension>) -> Option<(LimitOf, Dimension)> {
+        self.bindings.as_ref()?;
+        let pool = self.group.state.pool(&self.seats[one.arrival.stream].party.pool, self.group.state.stamp())?;
+        LimitMet::of_pool(&pool, dimension).map(|limit| (limit.of.clone(), limit.dimension()))
+    }
+
+    fn set(&mut self, at_us: u64, timer: Timer) -> (u64, u64) {
+        self.next_timer += 1;
+        self.timers.insert((at_us, self.next_timer), timer);
+        (at_us, self.next_timer)
+    }
+}
+
+impl Seat {
+    /// Takes over what rules by time make of its limits, when they have changed.
+    fn follow(&mut self, group: &Group) {
+        let rules = group.state.time_rules();
+        if self.rules_version.replace(rules.version()) != Some(rules.version()) {
+            let in_force = self.party.tenants.iter().map(|own| rules.limits_of(own.scope).unwrap_or(*own));
+            self.tenants = in_force.filter(|limits| !limits.is_unlimited()).collect();
+            self.priority = self.party.priority.map(|priority| priority.under(rules, self.party.key));
+        }
+    }
+}

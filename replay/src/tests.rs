@@ -1,0 +1,205 @@
+//! Runs over requests whose outcome can be worked out by hand.
+
+use super::*;
+use ledger::model::{
+    BucketLimit, Dimension, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
+    TimeRule, TimedSubject, TimedValue,
+};
+use ledger::policy::{Config, Discipline};
+use store::calendar::Calendar;
+use store::calendar::hours::Hours;
+use store::identity::Tier;
+use store::usage::decisions::{
+    Amounts, Called, End, Entry, Facts, Head, LAST, LimitMet, LimitOf, Refusal, Refused, SLOT_US, Size, Slot, Terms,
+    Wait, Who,
+};
+
+const SECOND_US: u64 = 1_000_000;
+const HOUR_US: u64 = 3_600 * SECOND_US;
+/// 2026-12-24 begins.
+const MIDNIGHT_US: u64 = 20_811 * 24 * HOUR_US;
+
+fn setup() -> Setup {
+    let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
+    Setup { order, queue_depth: 1_000, rules: Vec::new(), calendar: Calendar::utc() }
+}
+
+fn key(number: u8) -> Scope {
+    Scope { kind: ScopeKind::Key, id: [number; 16] }
+}
+
+fn party(number: u8, priority: u8, pool_limits: PoolLimits) -> Party {
+    Party {
+        pool: "m".into(),
+        pool_limits,
+        key: key(number),
+        tenants: vec![TenantLimits::unlimited(key(number), 1)],
+        priority: Some(KeyPriority { own: priority, ceiling: priority, tier: Tier::Standard }),
+        used_before: Vec::new(),
+    }
+}
+
+fn concurrent(most: u64) -> PoolLimits {
+    PoolLimits { concurrent: Some(most), ..PoolLimits::default() }
+}
+
+const AMOUNTS: Amounts = Amounts { tokens: 100, output_tokens: 50, extra_tokens: 0, cost_nano_usd: 7 };
+const SIZE: Size =
+    Size { prompt_tokens: 50, reserved: AMOUNTS, expected_nano_usd: 7, least_tokens: 100, least_nano_usd: 7 };
+
+/// So many requests of 100 tokens, each of a second, which wait for ten.
+fn steady(stream: usize, every_us: u64, count: u64) -> impl Iterator<Item = Arrival> {
+    (0..count).map(move |nth| Arrival {
+        at_us: MIDNIGHT_US + nth * every_us,
+        stream,
+        wait_us_max: 10 * SECOND_US,
+        size: SIZE,
+        used: AMOUNTS.into(),
+        took_us: SECOND_US,
+        is_inside: true,
+        is_first: true,
+        ..Arrival::default()
+    })
+}
+
+fn run(setup: Setup, parties: Vec<Party>, arrivals: impl Iterator<Item = Arrival>) -> Replayed {
+    let (mut run, mut arrivals) = (Run::new(setup, MIDNIGHT_US, true), arrivals.collect::<Vec<_>>());
+    parties.into_iter().for_each(|party| run.add(party));
+    arrivals.sort_by_key(|arrival| arrival.at_us);
+    run.take(&Batch { arrivals, round_us: 1_000 });
+    run.end()
+}
+
+#[test]
+fn a_rate_serves_what_it_allows_and_no_less() {
+    let rate = |per_sec| PoolLimits {
+        tokens: Some(BucketLimit { rate: Rate::per_sec(per_sec), burst: per_sec }),
+        ..PoolLimits::default()
+    };
+    let under = |limits| run(setup(), vec![party(1, 5, limits)], steady(0, SECOND_US / 10, 1_000)).tallies.remove(0);
+    let free = under(rate(2_000));
+    assert_eq!((free.requests, free.refused, free.waited, free.cost_nano_usd), (1_000, 0, 0, 7_000));
+    // Five a second for 110 s, and the five of the burst.
+    let half = under(rate(500));
+    assert!((550..=555).contains(&(half.requests - half.refused)), "{half:?}");
+    assert!(half.wait_us_of(50).abs_diff(10 * SECOND_US) < SECOND_US / 4, "{half:?}");
+    assert_eq!(half.cost_nano_usd, 7 * (half.requests - half.refused));
+}
+
+#[test]
+fn the_urgent_go_first_and_the_others_wait_behind_them() {
+    let parties = vec![party(1, 1, concurrent(4)), party(2, 7, concurrent(4))];
+    let replayed = run(setup(), parties, steady(0, SECOND_US / 3, 300).chain(steady(1, SECOND_US / 2, 200)));
+    let [urgent, other] = &replayed.tallies[..] else { panic!() };
+    assert_eq!(urgent.refused, 0);
+    assert!(urgent.wait_us_of(95) < SECOND_US && other.wait_us_of(50) > 8 * SECOND_US, "{urgent:?} {other:?}");
+    // One of the four is left for it, and all four once the urgent have ended.
+    assert!((115..=125).contains(&(other.requests - other.refused)), "{other:?}");
+    let bindings = replayed.bindings.unwrap();
+    let [only] = &bindings.limits[..] else { panic!("{:?}", bindings.limits) };
+    assert_eq!((only.limit.dimension(), only.peak, only.refused), (Dimension::Concurrent, 4, other.refused));
+    assert!(bindings.behind[&(key(2), key(1))] > 2 * bindings.behind[&(key(2), key(2))]);
+}
+
+#[test]
+fn a_full_queue_refuses_at_each_node_by_itself() {
+    let at_once = |nodes: u64| {
+        let arrivals = steady(0, 1, 9).zip(0..).map(|(arrival, nth)| Arrival { node: nth % nodes, ..arrival });
+        run(Setup { queue_depth: 3, ..setup() }, vec![party(1, 5, concurrent(1))], arrivals).tallies[0].refused
+    };
+    assert_eq!((at_once(1), at_once(3)), (6, 0));
+}
+
+#[test]
+fn a_quota_begins_with_what_was_used_and_anew_each_day() {
+    let kind = QuotaWindow::Day.tokens();
+    let quotas = Quotas::default().with(kind, Some(QuotaLimit::hard(1_000)));
+    let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
+    let used_before = vec![UsedBefore { limits, kind, window: 20_811, used: 600 }];
+    let party = Party { tenants: vec![limits], used_before, ..party(1, 5, PoolLimits::default()) };
+    // Each would hold more than the whole quota at worst, and makes do with less.
+    let size = Size { reserved: Amounts { extra_tokens: 32_000, ..AMOUNTS }, ..SIZE };
+    let replayed = run(setup(), vec![party], steady(0, HOUR_US, 72).map(|arrival| Arrival { size, ..arrival }));
+    assert_eq!(replayed.tallies[0].refused, 72 - 4 - 10 - 10);
+    let quota = &replayed.bindings.unwrap().limits[0];
+    assert_eq!((quota.days_used, quota.days_bound, quota.peak_percent()), (3, 3, 100));
+}
+
+#[test]
+fn rules_by_time_hold_in_their_hours() {
+    let rule = |of, value| {
+        let hours = Hours::of(&[], "01:00", "02:00", "UTC").unwrap();
+        Setup {
+            rules: vec![(TimeRule { name: "night".into(), text: "".into(), sets: vec![(of, value)] }, hours)],
+            ..setup()
+        }
+    };
+    let one = Some(BucketLimit { rate: Rate::per_min(1), burst: 1 });
+    let under = |setup| {
+        let tally =
+            run(setup, vec![party(1, 5, PoolLimits::default())], steady(0, 20 * SECOND_US, 540)).tallies.remove(0);
+        tally.refused
+    };
+    assert_eq!(under(setup()), 0);
+    // Of the 180 of that hour, every third or fourth finds the bucket full again.
+    for of in [TimedSubject::Tenant(key(1)), TimedSubject::Pool("m".into())] {
+        let refused = under(rule(of.clone(), TimedValue::Requests(one)));
+        assert!((119..=136).contains(&refused), "{of:?}: {refused}");
+    }
+    let first = |setup| {
+        let parties = vec![party(1, 5, concurrent(1)), party(2, 3, concurrent(1))];
+        let later = |arrival: Arrival| Arrival { at_us: arrival.at_us + HOUR_US, ..arrival };
+        let tallies =
+            run(setup, parties, steady(0, SECOND_US, 100).chain(steady(1, SECOND_US, 100)).map(later)).tallies;
+        tallies[0].refused < tallies[1].refused
+    };
+    assert!(!first(setup()) && first(rule(TimedSubject::Tier("standard".into()), TimedValue::Priority(0))));
+}
+
+#[test]
+fn what_a_limit_refused_asks_again_and_what_else_was_refused_does_not() {
+    let who = Who { key: Some([1; 16]), ..Who::default() };
+    let terms = Terms { model: Some("m".into()), pool: Some("m".into()), wait_ms_max: 5_000, ..Terms::default() };
+    let served = Head { who, terms, limit: None, refusal: None };
+    let refusal = Some(Box::new(Refusal { status: 429, reason: "any".into(), sentence: "".into() }));
+    let by = |of: LimitOf| Head {
+        limit: Some(Box::new(LimitMet::unknown(of, Dimension::Requests))),
+        refusal: refusal.clone(),
+        ..served.clone()
+    };
+    let session = Scope { kind: ScopeKind::Session, id: [9; 16] };
+    let heads = vec![
+        served.clone(),
+        by(key(1).into()),
+        by(session.into()),
+        Head { refusal: refusal.clone(), ..served.clone() },
+    ];
+    let charged = Amounts { tokens: 60, output_tokens: 10, extra_tokens: 0, cost_nano_usd: 3 };
+    let called = End::Called(Called { charged, took_us: 77, ..Called::default() });
+    let flood = End::Refused(Refused { more: 2, more_within_us: 10, ..Refused::default() });
+    let entry = |request: u8, call, head, after_us: u64, end| Entry {
+        request: [request; 16],
+        call,
+        head,
+        node: 1,
+        at_us: MIDNIGHT_US + after_us,
+        facts: Facts { size: Some(SIZE), wait: Wait::default(), end },
+    };
+    let entries = vec![
+        entry(1, 0, 0, 0, End::Unreached),
+        entry(1, 1, 0, 1, called),
+        entry(1, 2, 0, SLOT_US + 1, called),
+        entry(2, LAST, 1, 100, flood),
+        entry(3, LAST, 2, 200, End::Refused(Refused::default())),
+        entry(4, LAST, 3, 300, End::Refused(Refused::default())),
+    ];
+    let mut arrivals = Arrivals::new(MIDNIGHT_US..u64::MAX);
+    let batch = arrivals.batch(&[Slot { number: MIDNIGHT_US / SLOT_US, heads, entries }]);
+    let seen: Vec<_> = batch.arrivals.iter().map(|one| (one.at_us - MIDNIGHT_US, one.used, one.took_us)).collect();
+    assert_eq!(seen, [1, 100, 105, 110].map(|at| (at, Spend::from(charged), 77)));
+    let rest = arrivals.batch(&[]).arrivals;
+    assert_eq!(rest.iter().map(|one| one.is_first).collect::<Vec<_>>(), [false]);
+    let Recorded { tallies, guessed, refused_otherwise, .. } = arrivals.end();
+    assert_eq!((tallies[0].requests, tallies[0].refused, tallies[0].cost_nano_usd), (4, 3, 6));
+    assert_eq!((guessed, refused_otherwise), (3, 2));
+}

@@ -1,0 +1,102 @@
+//! Pages of decisions in SQL: written in the transaction of the usage rows, and read by their slots of time.
+
+use super::page::{self, PAGE_MAX, Slot, slot_of};
+use super::record::Decision;
+use crate::db::sql::{Row, sql, unreadable};
+use crate::db::{Change, Database};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// How much there is in a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlotSize {
+    /// Which slot.
+    pub number: u64,
+    /// Its entries.
+    pub entries: u64,
+    /// What its pages take.
+    pub bytes: u64,
+}
+
+/// Writes decisions of a node; says how many pages and entries each slot got.
+///
+/// # Errors
+/// When the database does not take them.
+pub async fn add_decisions(
+    change: &mut Change,
+    node: u64,
+    decisions: &[Decision],
+) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
+    let mut by_slot: BTreeMap<u64, Vec<&Decision>> = BTreeMap::new();
+    for decision in decisions {
+        by_slot.entry(slot_of(&decision.request)).or_default().push(decision);
+    }
+    for (slot, decisions) in &by_slot {
+        for some in decisions.chunks(PAGE_MAX) {
+            let (bytes, mut id) = (page::pack(some), [0; 8]);
+            getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
+            let insert = sql(
+                "INSERT INTO decision_pages (slot, node, id, entries, bytes, page) VALUES ($1, $2, $3, $4, $5, $6)",
+            );
+            let insert = insert.bind(*slot).bind(node).bind(id).bind(some.len() as u64).bind(bytes.len() as u64);
+            change.run(insert.bind(&bytes[..])).await?;
+        }
+    }
+    Ok(by_slot.into_iter().map(|(slot, all)| (slot, (all.len().div_ceil(PAGE_MAX), all.len()))).collect())
+}
+
+/// Those slots of a time in which requests came, in their order.
+///
+/// # Errors
+/// When the database does not answer.
+pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<SlotSize>, sqlx::Error> {
+    let query = sql("SELECT slot, CAST(sum(entries) AS BIGINT) AS entries, CAST(sum(bytes) AS BIGINT) AS bytes \
+                     FROM decision_pages WHERE slot >= $1 AND slot < $2 GROUP BY slot ORDER BY slot");
+    let read = |row: &Row| {
+        Ok(SlotSize { number: row.whole("slot")?, entries: row.whole("entries")?, bytes: row.whole("bytes")? })
+    };
+    database.all(query.bind(numbers.start).bind(numbers.end)).await?.iter().map(read).collect()
+}
+
+/// All decisions of some slots, in their order. They are held in memory: [`slot_sizes`] says how many they are.
+///
+/// # Errors
+/// When the database does not answer, or a page is damaged.
+pub async fn slots(database: &Database, numbers: Range<u64>) -> Result<Vec<Slot>, sqlx::Error> {
+    let query = sql("SELECT slot, node, page FROM decision_pages WHERE slot >= $1 AND slot < $2");
+    let rows = database.all(query.bind(numbers.start).bind(numbers.end)).await?;
+    // Unpacking many takes longer than requests beside it should wait.
+    let read = tokio::task::spawn_blocking(move || read(&rows)).await;
+    read.map_err(|broken| std::io::Error::other(broken.to_string()))?
+}
+
+fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
+    let mut pages: BTreeMap<u64, Vec<(u64, Vec<u8>)>> = BTreeMap::new();
+    for row in rows {
+        let page = row.optional_blob("page")?.unwrap_or_default();
+        pages.entry(row.whole("slot")?).or_default().push((row.whole("node")?, page));
+    }
+    let slot = |(number, pages): (u64, Vec<(u64, Vec<u8>)>)| {
+        let slot = Slot::of_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])));
+        slot.ok_or_else(|| unreadable("page", "is damaged, or of a newer gatewayd"))
+    };
+    pages.into_iter().map(slot).collect()
+}
+
+/// Makes as few pages as may be of those that a node has written in a slot, so that equal decisions are one record.
+pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
+    let mut change = database.begin().await?;
+    let taken = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
+    let Some(slot) = read(&change.all(taken.bind(number).bind(node)).await?)?.pop() else { return Ok(()) };
+    let mut entries: Vec<_> = slot.entries.iter().collect();
+    entries.sort_by_key(|entry| entry.head);
+    let decisions = entries.into_iter().map(|entry| Decision {
+        head: slot.heads[entry.head].clone(),
+        request: entry.request,
+        call: entry.call,
+        at_us: entry.at_us,
+        facts: entry.facts,
+    });
+    add_decisions(&mut change, node, &decisions.collect::<Vec<_>>()).await?;
+    change.commit().await
+}

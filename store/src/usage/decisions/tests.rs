@@ -1,0 +1,159 @@
+//! Decisions on their way from the journal to the database and back, in both kinds of it.
+
+use super::page::pack;
+use super::*;
+use crate::db::Database;
+use crate::db::sql::sql;
+use crate::usage::tests::{intent, settled};
+use crate::usage::{Journal, JournalOptions, Shipper};
+use ledger::model::{Dimension, QuotaKind, QuotaWindow, Scope, ScopeKind};
+
+/// 2026-12-24 at noon.
+const NOON_MS: u64 = 1_798_113_600_000;
+const DAY_MS: u64 = 86_400_000;
+
+fn id(ms: u64, counter: u32) -> [u8; 16] {
+    let mut id = [9; 16];
+    id[..6].copy_from_slice(&ms.to_be_bytes()[2..]);
+    id[12..].copy_from_slice(&counter.to_be_bytes());
+    id
+}
+
+/// A refusal of a key, so many milliseconds after noon.
+pub(in crate::usage) fn refused(key: u8, ms: u64) -> Decision {
+    let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
+    let head = Head {
+        who: Who { key: Some([key; 16]), user: None, team: Some(team.id) },
+        terms: Terms { model: Some("größer".into()), pool: Some("g*".into()), priority: 5, ..Terms::default() },
+        limit: Some(Box::new(LimitMet::unknown(team.into(), QuotaWindow::Day.money().dimension()))),
+        refusal: Some(Box::new(Refusal { status: 429, reason: "quota".into(), sentence: "too little".into() })),
+    };
+    let size = Size { prompt_tokens: 1_000 + ms, ..Size::default() };
+    let facts = Facts { size: Some(size), wait: Wait::default(), end: End::Refused(Refused::default()) };
+    let request = id(NOON_MS + ms, u32::try_from(ms % DAY_MS).unwrap());
+    Decision { head, request, call: LAST, at_us: (NOON_MS + ms) * 1_000 + 250, facts }
+}
+
+fn served(key: u8, ms: u64) -> Decision {
+    let mut decision = refused(key, ms);
+    (decision.head.limit, decision.head.refusal, decision.call) = (None, None, 0);
+    decision.facts.end = End::Called(Called { http_status: 200, took_us: 1_234_567, ..Called::default() });
+    decision
+}
+
+fn as_decisions(slot: &Slot) -> Vec<Decision> {
+    let decision = |(head, entry): (&Head, &Entry)| Decision {
+        head: head.clone(),
+        request: entry.request,
+        call: entry.call,
+        at_us: entry.at_us,
+        facts: entry.facts,
+    };
+    slot.decisions().map(decision).collect()
+}
+
+async fn databases(dir: &std::path::Path, server: &support::PostgresServer) -> [Database; 2] {
+    let postgres = format!("{}?options[enable_seqscan]=off", server.create("decisions").unwrap());
+    let sqlite = Database::open(&format!("sqlite:{}", dir.join("i.db").display())).await.unwrap();
+    [sqlite, Database::open(&postgres).await.unwrap()]
+}
+
+async fn pages(database: &Database) -> u64 {
+    let query = sql("SELECT count(*) AS n FROM decision_pages WHERE slot >= 0");
+    database.first(query).await.unwrap().unwrap().whole("n").unwrap()
+}
+
+#[test]
+fn what_is_packed_is_read_once_and_equal_refusals_are_one_record() {
+    let mut all: Vec<Decision> = (0..900).map(|ms| if ms % 9 == 0 { served(1, ms) } else { refused(2, ms) }).collect();
+    // The clock was set back while it was read.
+    all[5].at_us -= 60_000_000;
+    let bytes = pack(&all.iter().collect::<Vec<_>>());
+    assert!(bytes.len() < 900 * 36, "{}", bytes.len());
+    let number = slot_of(&all[0].request);
+    let slot = Slot::of_pages(number, [(1, &bytes[..]), (1, &bytes[..])]).unwrap();
+    assert_eq!((as_decisions(&slot), slot.heads.len()), (all, 2));
+    assert_eq!(slot.count_like(&slot.entries[1]), 800);
+    for end in 0..bytes.len().min(400) {
+        assert_eq!(Slot::of_pages(number, [(1, &bytes[..end])]), None, "{end}");
+    }
+}
+
+/// Pages are stored: every later build reads these bytes.
+#[test]
+fn the_first_form_of_a_page_is_read() {
+    let page = hex::decode(include_str!("page-1.hex").trim()).unwrap();
+    let all = [served(1, 5), refused(2, 7)];
+    let slot = Slot::of_pages(slot_of(&all[0].request), [(1, &page[..])]);
+    assert_eq!(slot.as_ref().map(as_decisions), Some(all.to_vec()), "{}", hex::encode(pack(&[&all[0], &all[1]])));
+}
+
+#[test]
+fn every_limit_has_a_number_of_its_own() {
+    let rates = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
+    for dimension in rates.into_iter().chain([Dimension::Concurrent]).chain(QuotaKind::ALL.map(Dimension::Quota)) {
+        assert_eq!(dimension_of(dimension_number(dimension)), dimension);
+    }
+}
+
+#[tokio::test]
+async fn decisions_outlive_their_process_and_a_slot_at_rest_is_one_page() {
+    let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+    for (place, database) in databases(dir.path(), &server).await.into_iter().enumerate() {
+        let folder = dir.path().join(place.to_string());
+        let open = || Journal::open(&folder, &JournalOptions::default()).unwrap();
+        let mut long = served(1, 0);
+        long.head.terms.model = Some("€".repeat(10_000).into());
+        let journal = open();
+        let mut call = journal.intent(intent(1)).unwrap();
+        call.decided(Box::new(long));
+        call.settle(&settled(5)).unwrap();
+        drop(journal);
+        let journal = open();
+        let mut shipper = Shipper::new(journal.clone(), database.clone());
+        for ms in 1..=5 {
+            journal.decided(refused(2, ms)).unwrap();
+            shipper.ship().await.unwrap();
+        }
+        let number = NOON_MS * 1_000 / SLOT_US;
+        let before = slots(&database, number..number + 1).await.unwrap();
+        assert_eq!((before[0].entries.len(), pages(&database).await), (6, 5));
+        assert_eq!(before[0].heads[before[0].entries[0].head].terms.model.as_deref(), Some(&*"€".repeat(133)));
+        let mut loose = LooseSlots::default();
+        loose.note([(number, (5, 6))].into(), 0);
+        loose.merge(&database, 0, 1_000_000).await;
+        assert_eq!(pages(&database).await, 5, "more may come");
+        loose.merge(&database, 0, 60_000_000).await;
+        let after = slots(&database, number..number + 1).await.unwrap();
+        assert_eq!((as_decisions(&after[0]), pages(&database).await), (as_decisions(&before[0]), 1));
+    }
+}
+
+#[tokio::test]
+async fn the_latest_are_kept_within_their_days_and_their_size() {
+    let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+    for database in databases(dir.path(), &server).await {
+        // Three slots on each of twenty days.
+        let times = (0..20).flat_map(|day| [0, 10_000, 20_000].map(|ms| day * DAY_MS + ms));
+        let mut change = database.begin().await.unwrap();
+        add_decisions(&mut change, 1, &times.map(|ms| refused(1, ms)).collect::<Vec<_>>()).await.unwrap();
+        change.commit().await.unwrap();
+        let now_us = (NOON_MS + 19 * DAY_MS + 60_000) * 1_000;
+        let left = async |days, bytes| {
+            upkeep::remove(&database, KeptDecisions { days, bytes }, now_us).await.unwrap();
+            slot_sizes(&database, 0..u64::MAX).await.unwrap()
+        };
+        let of_days = left(14, u64::MAX).await;
+        assert_eq!(of_days.len(), 14 * 3);
+        let five: u64 = of_days.iter().rev().take(5).map(|slot| slot.bytes).sum();
+        assert_eq!(left(14, five + 1).await, of_days[14 * 3 - 5..]);
+        assert_eq!(left(0, u64::MAX).await, []);
+        let repair =
+            Repair { number: 1, subject: "pool:m".into(), key: None, from_us: 1, to_us: 2, ended_before_us: 3 };
+        assert!(claim_repair(&database, &repair).await.unwrap() && !claim_repair(&database, &repair).await.unwrap());
+        assert_eq!(repairs(&database).await.unwrap(), [repair]);
+        forget_repair(&database, 1).await.unwrap();
+        slots(&database, 0..1).await.unwrap();
+        crate::db::plans::none_scans(&database).await;
+    }
+}

@@ -1,0 +1,102 @@
+//! Keeps the pages of decisions few and within their days and their size.
+
+use super::page::SLOT_US;
+use super::table;
+use crate::db::Database;
+use crate::db::sql::sql;
+use futures_util::future::BoxFuture;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+const SLOTS_OF_HOUR: u64 = 3_600_000_000 / SLOT_US;
+const LOOK_EVERY: Duration = Duration::from_secs(300);
+/// Pages that one statement removes, so that it holds no lock for long.
+const REMOVED_MAX: u64 = 200;
+
+/// A slot that got no page for so long will hardly get another.
+const QUIET_US: u64 = 2 * SLOT_US;
+/// Pages with so many entries on average gain little by being merged.
+const FULL_ENOUGH: usize = 256;
+
+/// How many decisions are kept: the latest ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeptDecisions {
+    /// For how many days; 0: none is written.
+    pub days: u64,
+    /// What their pages may take together.
+    pub bytes: u64,
+}
+
+/// Removes what is older, or too much, now and then. Every node may run this.
+pub fn keep_decisions(database: Database, kept: KeptDecisions, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // A start has more urgent things to ask of the database.
+        let mut pause = Duration::from_secs(10);
+        while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
+            pause = LOOK_EVERY;
+            if let Err(error) = remove(&database, kept, base::clock::wall_us()).await {
+                tracing::warn!(%error, "old decisions are not removed");
+            }
+        }
+    })
+}
+
+/// Removes what is not to be kept at that time.
+pub(super) async fn remove(database: &Database, kept: KeptDecisions, wall_us: u64) -> Result<(), sqlx::Error> {
+    let by_age = (wall_us / SLOT_US).saturating_sub(kept.days.saturating_mul(24 * SLOTS_OF_HOUR));
+    let hours = sql("SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM decision_pages \
+                     WHERE slot >= $1 GROUP BY slot / 360 ORDER BY 1 DESC");
+    let (mut room, mut first) = (kept.bytes, by_age);
+    for hour in database.all(hours.bind(by_age)).await? {
+        let (begins, bytes) = (hour.whole("first")?, hour.whole("bytes")?);
+        if bytes <= room {
+            room -= bytes;
+            continue;
+        }
+        let slots = table::slot_sizes(database, begins..(begins / SLOTS_OF_HOUR + 1) * SLOTS_OF_HOUR).await?;
+        let too_much = slots.iter().rev().find(|slot| room.checked_sub(slot.bytes).map(|left| room = left).is_none());
+        first = too_much.map_or(begins, |slot| slot.number + 1);
+        tracing::info!("decisions are removed before their time: they take more than usage.decisions_max_mb");
+        break;
+    }
+    let some = sql("DELETE FROM decision_pages WHERE (slot, node, id) IN \
+                    (SELECT slot, node, id FROM decision_pages WHERE slot < $1 LIMIT $2)");
+    let some = some.bind(first).bind(REMOVED_MAX);
+    while database.run(some.clone()).await? == REMOVED_MAX {}
+    Ok(())
+}
+
+/// The slots to which a node has added pages lately.
+#[derive(Debug, Default)]
+pub(in crate::usage) struct LooseSlots(BTreeMap<u64, Loose>);
+
+#[derive(Debug, Default)]
+struct Loose {
+    pages: usize,
+    entries: usize,
+    boot_us: u64,
+}
+
+impl LooseSlots {
+    /// So many pages and entries were added to each.
+    pub(in crate::usage) fn note(&mut self, added: BTreeMap<u64, (usize, usize)>, boot_us: u64) {
+        for (slot, (pages, entries)) in added {
+            let loose = self.0.entry(slot).or_default();
+            *loose = Loose { pages: loose.pages + pages, entries: loose.entries + entries, boot_us };
+        }
+    }
+
+    /// Merges the pages of those that have come to rest. Where that fails they stay as they are, which only takes more room.
+    pub(in crate::usage) async fn merge(&mut self, database: &Database, node: u64, boot_us: u64) {
+        let quiet: Vec<_> = self.0.extract_if(.., |_, loose| boot_us >= loose.boot_us + QUIET_US).collect();
+        for (slot, Loose { pages, entries, .. }) in quiet {
+            if pages > 1
+                && entries < pages * FULL_ENOUGH
+                && let Err(error) = table::merge(database, node, slot).await
+            {
+                tracing::debug!(%error, "pages of decisions are not merged");
+            }
+        }
+    }
+}
