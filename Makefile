@@ -9,7 +9,7 @@ NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-cluster bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -169,6 +169,10 @@ bench: ## measure beside a plain nginx proxy to the same upstream
 
 bench-company: ## a year of a million calls in reports and the console, and 100,000 people behind one key (ONLY=year or people: that one)
 	@ONLY="$(ONLY)" bash tests/bench/company.sh
+
+bench-preview: ## previews beside what then happens, and 100 million decisions (ONLY=previews or decisions: that one); needs BENCH_TRACE=file
+	@[ -n "$(BENCH_BIN)" ] || $(CARGO) build --release
+	@for part in $(or $(ONLY),previews decisions); do python3 -B tests/bench/$$part.py || exit 1; done
 
 bench-cluster: ## measure limits of keys over three nodes (BENCH_SHORT=1: no more), and these beside one (BENCH_TRACE=file replays a trace, too)
 	bash tests/bench/limits.sh

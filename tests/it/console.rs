@@ -165,10 +165,10 @@ async fn each_page_does_its_task_in_a_browser() {
     usage_rows(&app.client, 1).await;
     browser.press("I have it").await;
     browser.read("left of 200").await;
-    // A lower limit asks first, and says what it would hit.
+    // A limit asks first, and says what it would have done.
     browser.fill("tokens per day", "1").await;
     browser.press("Change").await;
-    browser.read("made 1 calls in the last hour").await;
+    browser.read("Of 1 recorded request, this would have refused 1 more request").await;
     browser.press("Yes, do it").await;
     browser.read("0 left of 1").await;
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
@@ -283,6 +283,8 @@ async fn every_page_fits_its_window() {
         }
     }
     usage_rows(&app.client, 66).await;
+    let refused = app.client.admin(Method::GET, "/why?key=research-prod", None).await.unwrap().1;
+    let story = format!("requests/{}", refused["id"].as_str().unwrap());
     for is_dark in [false, true] {
         let Some(browser) = Browser::start(is_dark).await else { return };
         let console = format!("{}/console", app.gateway.base_url());
@@ -299,6 +301,9 @@ async fn every_page_fits_its_window() {
             ("money?by=day", "days"),
             ("money?by=team", "money"),
             ("requests", "requests"),
+            (&story, "why"),
+            ("requests/advice", "advice"),
+            ("requests/damage?limit=key:research-prod&from=1h+ago", "damage"),
             ("changes", "changes"),
             ("find?q=search", "search"),
             ("playground", "playground"),
@@ -401,6 +406,37 @@ async fn changes_are_undone_people_found_by_a_part_of_their_names_and_the_past_i
     assert!(asked.contains("until it is let in again"), "{asked}");
     first.post("/console/call", &[&suspend[..], &[("_sure", "yes")]].concat(), "same-origin").await;
     assert!(first.get("/console/people/key:search-prod").await.1.contains("Let it in again"));
+}
+
+#[tokio::test]
+async fn a_request_tells_its_story_a_limit_shows_its_preview_and_a_budget_is_given_back() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let client = client_with(&app, json!({ "name": NAME, "requests_per_day": 2 })).await;
+    let mut last = String::new();
+    for _ in 0..3 {
+        client.chat(&sized("m", "x", 50)).await.unwrap().header("x-request-id").clone_into(&mut last);
+    }
+    let marked = client.chat(&sized(MARKUP, "x", 50)).await.unwrap();
+    let (admin, (_, person)) = (signed_in(&app).await, Visitor::new(&app.gateway, client.key()).await);
+    let page = admin.get(&format!("/console/requests/{}", marked.header("x-request-id"))).await.1;
+    assert!(page.contains("was refused (404)") && page.contains("&lt;img") && !page.contains("<img"), "{page}");
+    let limit = "has a limit of 2 requests a day";
+    let page = admin.get(&format!("/console/requests/{last}")).await.1;
+    assert!(page.contains(limit) && page.contains("Who held the limit"), "{page}");
+    assert!(person.get(&format!("/console/me?why={last}")).await.1.contains(limit));
+    assert!(admin.get("/console/requests/advice").await.1.contains("Limits that bind daily"));
+
+    let key = app.client.admin(Method::GET, &format!("/why?id={last}"), None).await.unwrap().1["key_id"].take();
+    let (key, call) = (format!("key:{}", key.as_str().unwrap()), format!("patch /keys/{}", key.as_str().unwrap()));
+    let higher = [("_call", &*call), ("_name", "requests_per_day"), ("_value", "9")];
+    let asked = admin.post("/console/call", &higher, "same-origin").await.text().await.unwrap();
+    assert!(asked.contains("Are you sure?") && asked.contains("would have served 1 more request"), "{asked}");
+    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
+    let page = admin.get(&format!("/console/requests/damage?limit={key}&from=1h+ago")).await.1;
+    assert!(page.contains("Give it back"), "{page}");
+    let back = [("_call", "post /damage"), ("limit", &key), ("from", "1h ago")];
+    assert_eq!(admin.post("/console/call", &back, "same-origin").await.status(), 303);
+    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ mod console;
 mod console_overview;
 mod containers;
 mod crash;
+mod decisions;
 mod degraded;
 mod departments;
 mod deploy;

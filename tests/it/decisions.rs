@@ -1,0 +1,355 @@
+//! What was decided of each request: `why`, `preview`, `advise` and `damage`, as people and scripts use them.
+
+use crate::command::{done, gateway, run, said};
+use crate::rig::{GATEWAYD, app, begin, client_with, prompt_tokens, replies, sized, until, usage_rows, waiting};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::time::Duration;
+use support::{ChatReply, ClusterBuilder, GatewayClient, GatewayProcess, PostgresServer, Reply, TestApp};
+
+/// A cent a token: a request of a hundred costs a dollar.
+const CENT: i64 = 10_000_000_000;
+
+fn hundred() -> Reply {
+    Reply::tokens(100 - prompt_tokens("x")).prompt_tokens(prompt_tokens("x"))
+}
+
+async fn priced(reply: Reply) -> TestApp {
+    let app = app().pool("m", |pool| pool).script(reply).set("prices.m.input_nano_usd_per_1k", CENT);
+    app.set("prices.m.output_nano_usd_per_1k", CENT).start().await.unwrap()
+}
+
+async fn ask(client: &GatewayClient) -> ChatReply {
+    client.chat(&sized("m", "x", 100)).await.unwrap()
+}
+
+fn id(reply: &ChatReply) -> &str {
+    reply.header("x-request-id")
+}
+
+fn sentences(story: &Value) -> String {
+    let all: Vec<&str> = story["sentences"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
+    assert_eq!(all.len(), 3, "{story}");
+    all.join(" ")
+}
+
+/// Keys, or their lack, with a number of each line.
+fn of_keys(lines: &Value, field: &str) -> Value {
+    let lines = lines.as_array().unwrap().iter();
+    lines.map(|line| (line["key"].as_str().unwrap_or("others").to_owned(), line[field].clone())).collect()
+}
+
+/// `gateway` for somebody who has no admin's key.
+async fn as_caller(node: &GatewayProcess, key: &str, args: &[&str]) -> String {
+    said(&run(&[args, &["--endpoint", &node.base_url(), "--api-key", key]].concat()).await)
+}
+
+#[tokio::test]
+async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_others_to_leads_and_admins_alone() {
+    let database = PostgresServer::start().unwrap();
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(hundred());
+    let cluster = cluster.set("prices.m.input_nano_usd_per_1k", CENT).set("prices.m.output_nano_usd_per_1k", CENT);
+    let mut cluster = cluster.set("identity.database_url", database.create("why").unwrap()).start().await.unwrap();
+    let admin = cluster.clients[0].clone();
+    done(&cluster.nodes[0], &["team", "create", "--name", "core", "--budget-usd-per-day", "4"]).await;
+    done(&cluster.nodes[0], &["team", "create", "--name", "sales"]).await;
+    let mut keys = Vec::new();
+    for (name, team) in [("looper", "core"), ("search", "core"), ("stranger", "sales")] {
+        keys.push(admin.create_key(&json!({ "name": name, "team": team })).await.unwrap());
+    }
+    let mut answered = Vec::new();
+    for (node, key) in [(0, 0), (1, 0), (2, 0), (0, 1)] {
+        answered.push(ask(&cluster.clients[node].with_key(&keys[key])).await);
+    }
+    let refused = ask(&cluster.clients[2].with_key(&keys[1])).await;
+    assert_eq!((answered.iter().filter(|reply| reply.status == 200).count(), refused.status), (4, 429));
+    assert!(refused.json()["error"]["message"].as_str().unwrap().ends_with(&format!("(request {})", id(&refused))));
+    // Sooner than anything is shipped.
+    for node in &mut cluster.nodes {
+        node.kill9().await.unwrap();
+    }
+    futures_util::future::join_all(cluster.nodes.iter_mut().map(|node| node.restart()))
+        .await
+        .into_iter()
+        .for_each(Result::unwrap);
+    let node = &cluster.nodes[1];
+    for reply in answered.iter().chain([&refused]) {
+        until(async || gateway(node, &["why", id(reply)]).await.status.success()).await;
+    }
+
+    let story = done(node, &["why", id(&refused)]).await;
+    let told = sentences(&story);
+    assert!(
+        told.starts_with("The request of the key search for m on 20") && told.contains(" UTC was refused (429)"),
+        "{told}"
+    );
+    let why = "The team core has a limit of $4.00 a day, and $4.00 had been used (25 % by this caller), and this request needed $1.00. \
+               It begins anew on";
+    assert!(
+        told.contains(why) && told.ends_with("at 00:00 UTC; for more, ask an admin.") && !told.contains("looper"),
+        "{told}"
+    );
+    assert_eq!(
+        (&story["node"], of_keys(&story["held_by"], "in_words")),
+        (&json!(3), json!({ "looper": "$3.00", "search": "$1.00" }))
+    );
+    let first = done(node, &["why", id(&answered[0])]).await;
+    let tried = &first["tries"][0];
+    assert_eq!((&first["outcome"], &tried["charged"]["cost_nano_usd"]), (&json!("served"), &json!(1_000_000_000)));
+    assert_eq!((&tried["reserved"]["tokens"], &tried["price"]["input_nano_usd_per_1k"]), (&json!(100), &json!(CENT)));
+    // By the key and the time, and with the sentence that the client got.
+    assert_eq!(done(node, &["why", "search", "1s", "ago"]).await["id"], id(&refused));
+    let pasted = said(&gateway(node, &["why", &format!("(request {})", id(&refused))]).await);
+    assert!(
+        pasted.contains("Who held the limit, since") && pasted.lines().any(|line| line.starts_with("looper ")),
+        "{pasted}"
+    );
+
+    let own = as_caller(node, &keys[1], &["why", id(&refused), "--output", "json"]).await;
+    assert!(own.contains("$4.00 a day") && !own.contains("looper") && !own.contains("held_by"), "{own}");
+    assert!(as_caller(node, &keys[1], &["why", "now"]).await.contains("was refused (429)"));
+    assert!(as_caller(node, &keys[2], &["why", id(&refused)]).await.contains("nothing is known of req_"));
+    for (team, sees) in [("core", true), ("sales", false)] {
+        done(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
+        let lead =
+            done(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scopes", "admin"])
+                .await;
+        let args = ["why", id(&refused), "--endpoint", &node.base_url(), "--admin-key", lead["key"].as_str().unwrap()];
+        assert_eq!(said(&run(&args).await).contains("looper"), sees, "{team}");
+    }
+}
+
+#[tokio::test]
+async fn a_wait_names_who_held_the_model_and_who_went_first() {
+    let app = app().pool("m", |pool| pool.concurrent(1)).script(hundred().held()).start().await.unwrap();
+    let mut clients = Vec::new();
+    for (name, tier) in [("holder", "standard"), ("batch", "external"), ("chat", "internal")] {
+        clients.push(client_with(&app, json!({ "name": name, "tier": tier })).await);
+    }
+    let mut pending = vec![begin(&clients[0], sized("m", "x", 100), &[])];
+    app.upstream.arrived(1).await;
+    for (count, client) in [(1, 1), (2, 2), (3, 2)] {
+        pending.push(begin(&clients[client], sized("m", "x", 100), &[]));
+        waiting(&app.client, count).await;
+    }
+    let late = clients[1].chat_with(&sized("m", "x", 100), &[("x-tokligence-timeout-ms", "200")]).await.unwrap();
+    let leaves = begin(&clients[0], sized("m", "x", 100), &[]);
+    waiting(&app.client, 4).await;
+    leaves.abort();
+    waiting(&app.client, 3).await;
+    let timed_out = done(&app.gateway, &["why", id(&late)]).await;
+    assert!(sentences(&timed_out).contains("The model was full: it waited as long as it may."), "{timed_out}");
+    assert_eq!(
+        (&timed_out["limit"]["in_words"], &timed_out["holders_unknown"]),
+        (&json!("1 request at once"), &json!(1))
+    );
+    app.upstream.open();
+    let answers = replies(pending).await;
+    usage_rows(&app.client, 4).await;
+
+    let story = done(&app.gateway, &["why", id(&answers[1])]).await;
+    let told = sentences(&story);
+    assert!(
+        told.contains("was answered after a wait of")
+            && told.contains("The model was full, and 2 requests went first."),
+        "{told}"
+    );
+    assert_eq!(
+        [of_keys(&story["held_by"], "requests"), of_keys(&story["went_first"], "requests")],
+        [json!({ "holder": 1 }), json!({ "chat": 2 })]
+    );
+    assert!((story["wait_us"].as_f64().unwrap() / 1_000.0 - answers[1].queue_wait_ms()).abs() < 100.0, "{story}");
+    let own = as_caller(&app.gateway, clients[1].key(), &["why", id(&answers[1])]).await;
+    assert!(own.contains("m: the model was full") && !own.contains("chat") && !own.contains("at once"), "{own}");
+    let left = done(&app.gateway, &["why", "holder"]).await;
+    assert!(sentences(&left).contains("was given up by its client after a wait of"), "{left}");
+
+    let advice = done(&app.gateway, &["advise"]).await;
+    assert!(
+        advice["binds_daily"][0]["sentence"].as_str().unwrap().starts_with("m, 1 request at once: on 1 of 1 day it "),
+        "{advice}"
+    );
+    let behind = advice["waits_behind"].as_array().unwrap().iter().find(|line| line["key"] == "batch").unwrap();
+    assert_eq!(behind["behind"][0]["key"], "chat", "{advice}");
+    let more = &advice["would_save"][0];
+    assert!(
+        more["model"] == "m" && more["changed"]["wait_total_ms"].as_u64() < more["today"]["wait_total_ms"].as_u64(),
+        "{advice}"
+    );
+    assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("gateway key update batch --tier standard"));
+}
+
+#[tokio::test]
+async fn what_is_no_limit_is_told_with_every_target_and_without_the_prompt() {
+    let closed = format!("http://{}/v1", support::free_addresses(1).unwrap()[0]);
+    let app = app().pool("m", move |pool| pool.set("base_url", closed).set("fallback", vec!["spare"]));
+    let mut app = app.pool("spare", |pool| pool).start().await.unwrap();
+    let served = app.client.chat(&sized("m", "my secret", 100)).await.unwrap();
+    let story = done(&app.gateway, &["why", id(&served)]).await;
+    let tries = story["tries"].as_array().unwrap();
+    assert_eq!(
+        (&tries[0]["outcome"], &tries[tries.len() - 1]["model"]),
+        (&json!("unreached"), &json!("spare")),
+        "{story}"
+    );
+    assert!(sentences(&story).contains("could not be reached, then"), "{story}");
+
+    let wrong =
+        json!({ "model": "m", "max_tokens": "my secret", "messages": [{ "role": "user", "content": "my secret" }] });
+    let invalid = app.client.chat(&wrong).await.unwrap();
+    assert!(sentences(&done(&app.gateway, &["why", id(&invalid)]).await).contains("It was no limit: "));
+    let mut unknown = Vec::new();
+    for _ in 0..30 {
+        unknown.push(app.client.with_key("tok_wrong").chat(&wrong).await.unwrap());
+    }
+    done(&app.gateway, &["why", id(&unknown[29])]).await;
+    let ends =
+        [done(&app.gateway, &["why", id(&unknown[0])]).await, done(&app.gateway, &["why", id(&unknown[29])]).await];
+    // They may have come in two tens of seconds.
+    let [first, last] = ends.each_ref().map(|story| story["equal_refusals"].as_u64().unwrap());
+    assert!(first == 30 || first + last == 30, "{ends:?}");
+    assert!(sentences(&ends[0]).contains("without a known key") && sentences(&ends[0]).contains("(invalid_api_key)"));
+    for (args, problem) in [(&["why", "req_1"][..], "32 hexadecimal digits"), (&["why", "nobody"], "key not found")] {
+        assert!(said(&gateway(&app.gateway, args).await).contains(problem), "{args:?}");
+    }
+    app.gateway.kill9().await.unwrap();
+    let folders = [app.gateway.data_dir().to_owned(), app.gateway.data_dir().join("usage")];
+    for file in folders.iter().flat_map(|folder| std::fs::read_dir(folder).unwrap()) {
+        let bytes = std::fs::read(file.as_ref().unwrap().path()).unwrap_or_default();
+        assert!(!bytes.windows(9).any(|part| part == b"my secret"), "{file:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_preview_changes_nothing_and_is_what_then_happens() {
+    let app = priced(hundred().head_delay(Duration::from_millis(100))).await;
+    done(&app.gateway, &["team", "create", "--name", "core"]).await;
+    let client = client_with(&app, json!({ "name": "search", "team": "core" })).await;
+    let other = client_with(&app, json!({ "name": "other", "rpm": 6_000 })).await;
+    let day = async || {
+        let mut refused = 0;
+        for _ in 0..12 {
+            refused += u64::from(ask(&client).await.status != 200);
+            assert_eq!(ask(&other).await.status, 200);
+        }
+        refused
+    };
+    assert_eq!(day().await, 0);
+    usage_rows(&app.client, 24).await;
+    let preview = async |commands: &[&str]| done(&app.gateway, &[&["preview"], commands].concat()).await;
+    for (command, refused) in [
+        ("quota set team:core --budget-usd-per-day 5", 7),
+        ("gateway quota set key:search --models 'm*' --tokens-per-month 0.9k", 3),
+        ("key update search --rpm 1 --burst-requests 2", 10),
+        ("team update core --requests-per-hour 4", 8),
+        ("time-rule set always --from 00:00 --to 24:00 --set key:search.requests_per_day=1", 11),
+        ("pool set m --tokens-per-min 2M", 0),
+    ] {
+        let previewed = preview(&[command]).await;
+        assert_eq!(
+            of_keys(&previewed["keys"], "more_refused"),
+            json!({ "search": refused, "other": 0 }),
+            "{command}: {previewed}"
+        );
+        assert_eq!(
+            (&previewed["is_confirmed"], &previewed["all"]["changed"]["cost_nano_usd"]),
+            (&json!(true), &json!((24 - refused) * 1_000_000_000_u64))
+        );
+    }
+    let slow = preview(&["pool set m --rpm 120 --burst-requests 1", "key update other --models m"]).await;
+    assert!(
+        slow["all"]["changed"]["wait_median_ms"].as_u64().unwrap() > 500 && slow["all"]["today"]["waited"] == 0,
+        "{slow}"
+    );
+    assert_eq!(slow["notes"][0], "It cannot tell what models would do, and leaves that out.");
+    let for_people =
+        said(&gateway(&app.gateway, &["preview", "quota set team:core --budget-usd-per-day 5", "--last", "7d"]).await);
+    let summary = "Of 24 recorded requests, this would have refused 7 more requests (7 of search). Waits stay as they are. \
+                   It would have cost $17.00 instead of $24.00.";
+    assert!(for_people.contains(summary) && for_people.contains("0 -> 7"), "{for_people}");
+    for (command, problem) in
+        [("key revoke search", "changes no limit"), ("pool set n --rpm 1", "no pool"), ("pool set m --rpm x", "2M")]
+    {
+        assert!(said(&gateway(&app.gateway, &["preview", command]).await).contains(problem), "{command}");
+    }
+    assert_eq!(done(&app.gateway, &["time-rule", "list"]).await, json!([]));
+    let never = &done(&app.gateway, &["advise"]).await["never_binds"];
+    assert_eq!(never[0]["sentence"], "key:other, 6,000 requests a minute: at most 1 % of it was taken, in 1 day.");
+
+    let from = store::written::moment(support::clock::wall_us());
+    done(&app.gateway, &["quota", "set", "team:core", "--budget-usd-per-day", "5"]).await;
+    assert_eq!(day().await, 7);
+    usage_rows(&app.client, 24 + 17).await;
+    // And back: those that were refused are served after all.
+    let back = preview(&["quota set team:core --budget-usd-per-day none", "--from", &from]).await;
+    assert_eq!(
+        (&back["all"]["served_after_all"], &back["all"]["changed"]["cost_nano_usd"]),
+        (&json!(7), &json!(24_000_000_000_u64)),
+        "{back}"
+    );
+    // Over both days the limits were not those of today.
+    let both = preview(&["pool set m --concurrent 9"]).await;
+    assert!(
+        both["notes"][0].as_str().unwrap().starts_with("For search it is not confirmed")
+            && both["is_confirmed"] == false,
+        "{both}"
+    );
+}
+
+#[tokio::test]
+async fn what_a_loop_has_spent_is_given_back_once_and_noted() {
+    let app = priced(hundred()).await;
+    let node = &app.gateway;
+    done(node, &["team", "create", "--name", "core", "--budget-usd", "6"]).await;
+    done(node, &["quota", "set", "team:core", "--models", "m", "--tokens-per-day", "9000"]).await;
+    let search = client_with(&app, json!({ "name": "search", "team": "core" })).await;
+    let looper = client_with(&app, json!({ "name": "looper", "team": "core" })).await;
+    for (client, times) in [(&search, 1), (&looper, 9), (&search, 2)] {
+        for _ in 0..times {
+            ask(client).await;
+        }
+    }
+    let damage = ["damage", "--limit", "team:core", "--last", "1h", "--key", "looper"];
+    until(async || of_keys(&done(node, &damage).await["keys"], "refused") == json!({ "looper": 4, "search": 2 })).await;
+    let found = done(node, &damage).await;
+    assert_eq!(of_keys(&found["keys"], "calls"), json!({ "looper": 5, "search": 1 }));
+    let mut back: Vec<&str> =
+        found["gives_back"].as_array().unwrap().iter().map(|one| one["in_words"].as_str().unwrap()).collect();
+    back.sort_unstable();
+    assert_eq!(back, ["$5.00", "500 tokens"]);
+    assert!(said(&gateway(node, &[&damage[..], &["--repair"]].concat()).await).contains("not confirmed"));
+    assert_eq!(ask(&search).await.status, 429);
+
+    assert_eq!(done(node, &[&damage[..], &["--repair", "--yes"]].concat()).await["is_repaired"], true);
+    let used = async || done(node, &["quota", "show", "team:core"]).await["quotas"][0]["used"].clone();
+    assert_eq!(used().await, 1_000_000_000);
+    // Another way to name the same calls.
+    let again = json!({ "limit": "key:looper", "last_s": 7_200 });
+    let (_, again) = app.client.admin(Method::POST, "/damage", Some(&again)).await.unwrap();
+    assert_eq!(
+        (&again["calls_given_back_before"], &again["gives_back"], used().await),
+        (&json!(5), &json!([]), json!(1_000_000_000))
+    );
+    assert_eq!(ask(&search).await.status, 200);
+    let audit = said(&gateway(node, &["audit"]).await);
+    assert_eq!(
+        audit.lines().filter(|line| line.contains("damage.repair") && line.contains("core")).count(),
+        1,
+        "{audit}"
+    );
+    until(async || done(node, &["usage", "verify"]).await["agree"] == true).await;
+    assert_eq!(
+        done(node, &["damage", "--limit", "m", "--from", "1h ago"]).await["keys"][0]["cost_nano_usd"],
+        5_000_000_000_u64
+    );
+}
+
+#[tokio::test]
+async fn without_days_nothing_is_recorded_and_the_commands_say_so() {
+    let app = app().pool("m", |pool| pool).set("usage.decisions_days", 0).start().await.unwrap();
+    let reply = ask(&app.client).await;
+    usage_rows(&app.client, 1).await;
+    let why = said(&gateway(&app.gateway, &["why", id(&reply)]).await);
+    assert!(why.contains("`gateway usage show req_") && why.contains("usage.decisions_days is 0"), "{why}");
+    assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("usage.decisions_days: is 0"));
+}
