@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use used_before::UsedBefores;
 
-/// So long before the time that is asked about, requests fill buckets and queues as they did.
+/// So long before the time that is asked about, requests fill the queues of pools as they did.
 const BEFORE_US: u64 = 120_000_000;
 
 /// Replays that run at a node at once, and how long a further one waits.
@@ -83,7 +83,7 @@ impl Replays {
         let lanes = scenarios.iter().map(|scenario| Lane::start(today, scenario, begins_us));
         let mut lanes = lanes.collect::<Result<Vec<_>, _>>()?;
         let mut tenants = Tenants::new(&self.app.identity);
-        let mut used = UsedBefores::new(&self.app.identity, &self.quotas, begins_us);
+        let mut used = UsedBefores::new(&self.app.identity, &self.quotas, time.start);
         let (mut arrivals, mut known) = (Arrivals::new(time.clone()), 0);
         loop {
             let slots = records.next().await?;

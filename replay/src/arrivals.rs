@@ -1,6 +1,6 @@
 //! From recorded decisions to requests that ask again, in the order of time; and what really became of them.
 
-use crate::guess::Usual;
+use crate::guess::{Asked, ByPrompt, Usual};
 use crate::tally::Tally;
 use ledger::model::Spend;
 use std::collections::HashMap;
@@ -48,7 +48,7 @@ pub struct Arrival {
     pub used: Spend,
     /// For how long it then runs.
     pub took_us: u64,
-    /// Whether it is within the time that is asked about; those before only fill the queues.
+    /// Whether it is within the time that is asked about; those before only fill the queues of pools.
     pub is_inside: bool,
     /// Whether it is the first try of its request: later ones take capacity and money, and are no further requests.
     pub is_first: bool,
@@ -90,7 +90,7 @@ pub struct Arrivals {
     /// Of each stream: what is usual, and the place of what is usual in its pool.
     usual: Vec<(Usual, usize)>,
     pools: HashMap<Arc<str>, usize>,
-    usual_of_pools: Vec<Usual>,
+    usual_of_pools: Vec<(Usual, ByPrompt)>,
     rounds_us: Vec<u64>,
     round_us: u64,
     /// Tries that ask after the slots that were read.
@@ -145,8 +145,12 @@ impl Arrivals {
                 (streams[entry.head], &entry.facts.size, &entry.facts.end)
             {
                 let (usual, pool) = &mut self.usual[stream];
-                usual.note(size, called);
-                self.usual_of_pools[*pool].note(size, called);
+                let (of_pool, by_prompt) = &mut self.usual_of_pools[*pool];
+                let price = slot.heads[entry.head].terms.price;
+                let asked = Asked { size: *size, price, length: by_prompt.length(size) };
+                usual.note(&asked, called);
+                of_pool.note(&asked, called);
+                by_prompt.note(size, called);
             }
         }
         let end_us = self.inside.end;
@@ -181,7 +185,7 @@ impl Arrivals {
         }
         let (place, next_pool) = (self.usual.len(), self.pools.len());
         let pool = *self.pools.entry(stream.pool.clone()).or_insert(next_pool);
-        self.usual_of_pools.resize(self.pools.len(), Usual::default());
+        self.usual_of_pools.resize_with(self.pools.len(), Default::default);
         self.usual.push((Usual::default(), pool));
         self.recorded.tallies.push(Tally::default());
         self.recorded.streams.push(stream.clone());
@@ -201,10 +205,11 @@ impl Arrivals {
             self.rounds_us.push(facts.wait.us);
         }
         let (own, pool) = &self.usual[stream];
-        let usual = if own.knows(CALLS_MIN) { own } else { &self.usual_of_pools[*pool] };
+        let (of_pool, by_prompt) = &self.usual_of_pools[*pool];
+        let usual = if own.knows(CALLS_MIN) { own } else { of_pool };
         let (used, took_us) = match facts.end {
             End::Called(called) => (called.charged.into(), called.took_us),
-            _ => usual.guess(&size),
+            _ => usual.guess(&Asked { size, price: terms.price, length: by_prompt.length(&size) }),
         };
         let arrival = Arrival {
             at_us: entry.at_us,

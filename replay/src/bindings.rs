@@ -127,6 +127,7 @@ impl Bindings {
         for place in &self.streams[arrival.stream].2 {
             let one = &mut self.limits[*place];
             match one.limit.dimension() {
+                Dimension::Quota(_) if !arrival.is_inside => {}
                 Dimension::Concurrent => one.take(0, 1),
                 Dimension::Quota(kind) => one.take(one.window_of(kind, windows), kind.of(arrival.used)),
                 rate => one.take(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))]),

@@ -1,20 +1,42 @@
 //! What a request would have used that was never served: as those of its kind did that were, the latest ones most.
 
 use ledger::model::Spend;
-use store::usage::decisions::{Called, Size};
+use store::usage::decisions::{Amounts, Called, Size};
 
-/// What is left of the weight of all earlier calls with each new one.
-const KEPT: f64 = 0.995;
+/// What is left of the weight of all earlier calls with each new one: of a stream, and of a class of prompts.
+const KEPT: f64 = 0.998;
+const KEPT_OF_CLASS: f64 = 0.9995;
+
+/// Prompts fall into so many classes by their size, four for each doubling; a class says little until it has so many calls.
+const CLASSES: usize = 96;
+const CLASS_CALLS: f64 = 10.0;
 
 /// How long a call is taken to last where none of its model was seen.
 const BLIND_US: u64 = 1_000_000;
+
+/// A request, as far as a guess goes by it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Asked {
+    pub(crate) size: Size,
+    /// A thousand tokens that are read, and that are written.
+    pub(crate) price: Option<[u64; 2]>,
+    /// How long answers to such prompts are beside those to all; see [`ByPrompt`].
+    pub(crate) length: f64,
+}
+
+/// How much of what they reserve the answers of a model use, by the size of their prompts: these tell one kind of work from another.
+#[derive(Clone, Debug)]
+pub(crate) struct ByPrompt {
+    /// Calls, tokens of answers as reserved, and as used; the last are those of all classes.
+    sums: Vec<[f64; 3]>,
+}
 
 /// Weighted sums over served calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usual {
     calls: f64,
-    /// Prompt tokens, answer tokens and money: as they were asked for, and as they were charged.
-    asked: [f64; 3],
+    /// Prompt tokens, answer tokens and money: as they would be without anything known of these calls, and as they were charged.
+    expected: [f64; 3],
     charged: [f64; 3],
     /// For a line from the length of an answer to its time.
     took: f64,
@@ -22,13 +44,56 @@ pub(crate) struct Usual {
     output_by_took: f64,
 }
 
-impl Usual {
+impl Default for ByPrompt {
+    fn default() -> Self {
+        Self { sums: vec![[0.0; 3]; CLASSES + 1] }
+    }
+}
+
+impl ByPrompt {
+    fn class(size: &Size) -> usize {
+        (((size.prompt_tokens.max(1) as f64).log2() * 4.0) as usize).min(CLASSES - 1)
+    }
+
     pub(crate) fn note(&mut self, size: &Size, called: &Called) {
-        let (output, took) = (called.charged.output_tokens as f64, called.took_us as f64);
-        let prompt = called.charged.tokens.saturating_sub(called.charged.output_tokens) as f64;
+        let more = [1, size.reserved.output_tokens, called.charged.output_tokens].map(|amount| amount as f64);
+        for place in [Self::class(size), CLASSES] {
+            self.sums[place].iter_mut().zip(more).for_each(|(sum, more)| *sum = *sum * KEPT_OF_CLASS + more);
+        }
+    }
+
+    /// Above 1 where answers to prompts of this size are longer than others.
+    pub(crate) fn length(&self, size: &Size) -> f64 {
+        let ([calls, reserved, used], [_, all_reserved, all_used]) = (self.sums[Self::class(size)], self.sums[CLASSES]);
+        if reserved == 0.0 || all_used == 0.0 {
+            return 1.0;
+        }
+        (calls * (used / reserved) / (all_used / all_reserved) + CLASS_CALLS) / (calls + CLASS_CALLS)
+    }
+}
+
+impl Asked {
+    fn tokens(&self) -> [f64; 2] {
+        let [prompt, output] = halves(self.size.reserved);
+        [prompt, output * self.length]
+    }
+
+    /// What so many tokens cost by its price; where that is not one of tokens, what was expected.
+    fn cost(&self, [prompt, output]: [f64; 2]) -> f64 {
+        let listed =
+            self.price.map_or(0.0, |[read, written]| (prompt * read as f64 + output * written as f64) / 1_000.0);
+        if listed > 0.0 { listed } else { self.size.expected_nano_usd as f64 }
+    }
+}
+
+impl Usual {
+    pub(crate) fn note(&mut self, asked: &Asked, called: &Called) {
+        let ([prompt, output], took) = (halves(called.charged), called.took_us as f64);
+        let [asked_prompt, asked_output] = asked.tokens();
+        let expected = [asked_prompt, asked_output, asked.cost([prompt, output])];
         let charged = [prompt, output, called.charged.cost_nano_usd as f64];
         let add = |sum: &mut f64, more: f64| *sum = *sum * KEPT + more;
-        self.asked.iter_mut().zip(asked(size)).for_each(|(sum, more)| add(sum, more));
+        self.expected.iter_mut().zip(expected).for_each(|(sum, more)| add(sum, more));
         self.charged.iter_mut().zip(charged).for_each(|(sum, more)| add(sum, more));
         add(&mut self.calls, 1.0);
         add(&mut self.took, took);
@@ -42,14 +107,20 @@ impl Usual {
     }
 
     /// What a request would have been charged, and for how long it would have run. Without any call seen: all that it asked for.
-    pub(crate) fn guess(&self, size: &Size) -> (Spend, u64) {
-        let own = asked(size);
-        let part = |at: usize| if self.asked[at] > 0.0 { own[at] * self.charged[at] / self.asked[at] } else { own[at] };
-        let [prompt, output, cost] = [0, 1, 2].map(|at| part(at).round() as u64);
-        let tokens = prompt.saturating_add(output);
-        // Quotas count a prompt whole, of which rates may count less.
-        let extra_tokens = size.prompt_tokens.saturating_sub(own[0] as u64);
-        (Spend { tokens, output_tokens: output, extra_tokens, cost_nano_usd: cost }, self.took_us(output as f64))
+    pub(crate) fn guess(&self, asked: &Asked) -> (Spend, u64) {
+        let like = |at: usize, own: f64| {
+            if self.expected[at] > 0.0 { own * self.charged[at] / self.expected[at] } else { own }
+        };
+        let own = asked.tokens();
+        let [prompt, output] = [0, 1].map(|at| like(at, own[at]).round());
+        let used = Spend {
+            tokens: (prompt + output) as u64,
+            output_tokens: output as u64,
+            // Quotas count a prompt whole, of which rates may count less.
+            extra_tokens: asked.size.prompt_tokens.saturating_sub(own[0] as u64),
+            cost_nano_usd: like(2, asked.cost([prompt, output])).round() as u64,
+        };
+        (used, self.took_us(output))
     }
 
     fn took_us(&self, output: f64) -> u64 {
@@ -60,39 +131,51 @@ impl Usual {
         let spread = self.output_squared / self.calls - mean_output * mean_output;
         let together = self.output_by_took / self.calls - mean_output * mean_took;
         // No answer is quicker for being longer, and none takes less than no time.
-        let each = if spread > 1.0 { (together / spread).clamp(0.0, mean_took / mean_output) } else { 0.0 };
+        let each = if spread > 1.0 { (together / spread).max(0.0).min(mean_took / mean_output) } else { 0.0 };
         (mean_took + each * (output - mean_output)).round() as u64
     }
 }
 
-fn asked(size: &Size) -> [f64; 3] {
-    let output = size.reserved.output_tokens;
-    [size.reserved.tokens.saturating_sub(output), output, size.expected_nano_usd].map(|amount| amount as f64)
+/// Tokens of the prompt, and of the answer.
+fn halves(amounts: Amounts) -> [f64; 2] {
+    [amounts.tokens.saturating_sub(amounts.output_tokens), amounts.output_tokens].map(|tokens| tokens as f64)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use store::usage::decisions::Amounts;
 
     fn amounts(prompt: u64, output_tokens: u64, cost_nano_usd: u64) -> Amounts {
         Amounts { tokens: prompt + output_tokens, output_tokens, extra_tokens: 0, cost_nano_usd }
     }
 
-    fn size(prompt_tokens: u64, cap: u64) -> Size {
-        Size { prompt_tokens, reserved: amounts(prompt_tokens, cap, 0), expected_nano_usd: cap, ..Size::default() }
+    fn asked(prompt_tokens: u64, cap: u64) -> Asked {
+        let size = Size { prompt_tokens, reserved: amounts(prompt_tokens, cap, 0), ..Size::default() };
+        Asked { size, price: Some([2_000, 10_000]), length: 1.0 }
     }
 
     #[test]
     fn an_answer_is_as_much_shorter_than_its_cap_as_others_were_and_takes_their_time_for_each_token() {
         let mut usual = Usual::default();
-        assert_eq!(usual.guess(&size(10, 20)), (amounts(10, 20, 20).into(), BLIND_US));
+        assert_eq!(usual.guess(&asked(10, 20)), (amounts(10, 20, 220).into(), BLIND_US));
         for cap in [100, 400, 1_000, 200] {
-            let charged = amounts(110, cap / 2, cap / 4);
-            usual.note(&size(100, cap), &Called { charged, took_us: 300_000 + cap * 5_000, ..Called::default() });
+            // Half the price, as from a cache.
+            let charged = amounts(110, cap / 2, 110 + 5 * cap / 2);
+            usual.note(&asked(100, cap), &Called { charged, took_us: 300_000 + cap * 5_000, ..Called::default() });
         }
-        let (used, took_us) = usual.guess(&size(1_000, 2_000));
-        assert_eq!(used, amounts(1_100, 1_000, 500).into());
+        let (used, took_us) = usual.guess(&asked(1_000, 2_000));
+        assert_eq!(used, amounts(1_100, 1_000, 6_100).into());
         assert!(took_us.abs_diff(10_300_000) < 10, "{took_us}");
+    }
+
+    #[test]
+    fn long_prompts_with_short_answers_are_told_from_short_ones_with_long_answers() {
+        let mut by_prompt = ByPrompt::default();
+        for (prompt, output) in [(100, 300), (4_000, 100)].repeat(1_000) {
+            by_prompt
+                .note(&asked(prompt, 1_000).size, &Called { charged: amounts(prompt, output, 0), ..Called::default() });
+        }
+        let lengths = [100, 4_000, 700].map(|prompt| (by_prompt.length(&asked(prompt, 1_000).size) * 10.0).round());
+        assert_eq!(lengths, [15.0, 5.0, 10.0]);
     }
 }

@@ -157,7 +157,8 @@ impl Run {
             spend: one.spend,
             weight: arrival.size.prompt_tokens.saturating_add(one.spend.output_tokens.saturating_mul(2)),
             tenant: Some(seat.party.key),
-            tenants: seat.tenants.clone(),
+            // What a caller had used before is known otherwise.
+            tenants: if arrival.is_inside { seat.tenants.clone() } else { Tenants::default() },
         };
         let now = self.group.boot();
         match self.group.holder.admit(now, &request) {

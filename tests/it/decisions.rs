@@ -112,8 +112,7 @@ async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_othe
     for (team, sees) in [("core", true), ("sales", false)] {
         done(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
         let lead =
-            done(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scopes", "admin"])
-                .await;
+            done(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scope", "admin"]).await;
         let args = ["why", id(&refused), "--endpoint", &node.base_url(), "--admin-key", lead["key"].as_str().unwrap()];
         assert_eq!(said(&run(&args).await).contains("looper"), sees, "{team}");
     }
@@ -150,8 +149,7 @@ async fn a_wait_names_who_held_the_model_and_who_went_first() {
     let story = done(&app.gateway, &["why", id(&answers[1])]).await;
     let told = sentences(&story);
     assert!(
-        told.contains("was answered after a wait of")
-            && told.contains("The model was full, and 2 requests went first."),
+        told.contains("was answered after a wait of") && told.contains("The model was full: 2 requests went first."),
         "{told}"
     );
     assert_eq!(

@@ -102,21 +102,23 @@ pub(super) fn doubts(keys: &[(String, &Compared)]) -> Vec<String> {
 /// What a replay takes for granted.
 pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> Vec<String> {
     let (recorded, mut notes) = (&outcome.recorded, Vec::new());
-    let mut note =
-        |count: u64, said: &str| notes.extend((count > 0).then(|| format!("{}: {said}", several(count, "request"))));
-    note(
-        recorded.guessed,
-        "not served then, so that their answers are guessed from those of their key and model. A retry counts as a request of its own.",
-    );
-    note(
-        recorded.guessed_blindly,
-        "no answer of their model had been seen, so that each is taken to use all that it asked for, for a second.",
-    );
-    note(
-        recorded.refused_otherwise,
-        "left out, since something else refused them: a wrong request, a session, the firewall, a failure.",
-    );
-    note(recorded.unpriced, "their model had no price, so that costs are without them.");
+    for (count, said) in [
+        (
+            recorded.guessed,
+            "For {} that went unserved, answers are guessed from those of their key and model. A retry counts as a request.",
+        ),
+        (
+            recorded.guessed_blindly,
+            "For {} no answer of the model had been seen: each is taken to use all that it asked for, for a second.",
+        ),
+        (
+            recorded.refused_otherwise,
+            "It leaves out {} that something else refused: a wrong request, a session, the firewall, a failure.",
+        ),
+        (recorded.unpriced, "Costs are without {} whose model had no price."),
+    ] {
+        notes.extend((count > 0).then(|| said.replace("{}", &several(count, "request"))));
+    }
     let pools: BTreeSet<&str> = recorded.streams.iter().map(|stream| &*stream.pool).collect();
     let summed: Vec<String> =
         pools.into_iter().filter(|pool| today.has_limited_targets(scenario, pool)).map(str::to_owned).collect();

@@ -61,22 +61,29 @@ fn happened(story: &Story, names: &Names<'_>) -> String {
 fn of_model(story: &Story, (head, entry): (&Head, &Entry), others: &Others) -> [String; 2] {
     let first: u64 = others.went_first.iter().map(|share| share.requests).sum();
     let own: u64 = others.went_first.iter().filter(|share| share.who == head.who).map(|share| share.requests).sum();
-    let own = if own > 0 { format!(", {} of them its key's own", in_words::number(own)) } else { String::new() };
-    let first = if first > 0 { format!(", and {} went first{own}", several(first, "request")) } else { String::new() };
-    let urgent = format!("with a more urgent priority than {} it would have waited less", head.terms.priority);
+    let own = if own > 0 { format!(" ({} of its own key)", in_words::number(own)) } else { String::new() };
+    let first = (first > 0).then(|| format!("{} went first{own}", several(first, "request")));
+    let urgent = match head.terms.priority {
+        0 => String::new(),
+        priority => format!("; with a more urgent priority than {priority} it goes sooner"),
+    };
     match &head.refusal {
         Some(refusal) if refusal.status == 400 => [
             format!("With its {} it is larger than what the model takes at once.", size(entry)),
             "Make it shorter, or ask whoever runs the gateway for a larger limit of the model.".to_owned(),
         ],
         Some(refusal) => [
-            format!("The model was full{first}: {}.", refusal.sentence),
-            format!("No limit of your own was reached, and it cost nothing: try again later; {urgent}."),
+            format!(
+                "The model was full: {}{}.",
+                first.map(|first| first + ", and ").unwrap_or_default(),
+                refusal.sentence
+            ),
+            format!("No limit of your own was reached, and it cost nothing: try again later{urgent}."),
         ],
         None => [
-            format!("The model was full{first}."),
+            format!("The model was full{}.", first.map(|first| format!(": {first}")).unwrap_or_default()),
             format!(
-                "No limit of your own was reached{}; {urgent}.",
+                "No limit of your own was reached{}{urgent}.",
                 charged(story).map(|cost| format!(", and {cost}")).unwrap_or_default()
             ),
         ],
