@@ -166,6 +166,7 @@ bench: ## measure beside a plain nginx proxy to the same upstream
 	bash tests/bench/translate.sh
 	bash tests/bench/quotas.sh
 	bash tests/bench/tokens.sh
+	bash tests/bench/recording.sh
 
 bench-company: ## a year of a million calls in reports and the console, and 100,000 people behind one key (ONLY=year or people: that one)
 	@ONLY="$(ONLY)" bash tests/bench/company.sh
