@@ -56,7 +56,7 @@ impl LimitUse {
     /// The part of the limit that was taken at the most, in percent.
     pub fn peak_percent(&self) -> u64 {
         let (most, per_us) = (u128::from(self.limit.most), u128::from(self.limit.per_us));
-        let most = if per_us > 0 { most * u128::from(MINUTE_US) / per_us } else { most };
+        let most = (most * u128::from(MINUTE_US)).checked_div(per_us).unwrap_or(most);
         u64::try_from((u128::from(self.peak) * 100).div_ceil(most.max(1))).unwrap_or(u64::MAX)
     }
 
