@@ -26,7 +26,7 @@ pub(crate) async fn count(
 ) -> Result<Response<Body>, Error> {
     let (head, body) = request.into_parts();
     let caller =
-        credential::caller(&app.identity, &head.headers, &head.uri, RouteGroup::of(route.wire), context.arrival.client)
+        credential::caller(&app.identity, &head.headers, &head.uri, RouteGroup::of(&route), context.arrival.client)
             .await?;
     context.caller = Some(caller.clone());
     let body = body::collect(&app.bodies, &head.headers, body, context).await?;

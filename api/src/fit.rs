@@ -1,5 +1,7 @@
 //! What a request needs of a pool: how many tokens it may read and write, what that costs, and the cap that its upstream gets.
 
+mod kinds;
+
 use crate::prompt_tokens;
 use crate::settlement::Learns;
 use crate::target_prices::TargetPrices;
@@ -7,11 +9,13 @@ use crate::unbounded_parts::unbounded_part;
 use bytes::Bytes;
 use dialects::asked::RequestOutline;
 use dialects::chat::{BilledAs, Usage};
+use dialects::kinds::{Attached, Measure, Sent};
 use engine::admission::{LimitOwner, Refusal, Session};
 use engine::app::App;
 use engine::error::{Error, short};
-use engine::off_reactor::off_reactor;
+use engine::off_reactor::{off_reactor, words_off_reactor};
 use engine::routing::{ResolvedModel, full_price, typical_output};
+use kinds::OfKind;
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, Spend, TenantLimits, Tenants};
 use memchr::memmem;
 use std::sync::Arc;
@@ -51,6 +55,10 @@ pub(crate) struct CostEstimate {
     worst: Option<WorstCase>,
     /// What made its answer shorter: a limit of its session, or the model's context.
     pub(crate) capped_by: Option<&'static str>,
+    /// What its row of the table of kinds says of it.
+    pub(crate) of_kind: Option<Box<OfKind>>,
+    /// Whether no answer's length is open in what it spends.
+    is_fixed: bool,
 }
 
 /// The worst case of a request, where a quota or a budget refuses what is beyond it.
@@ -80,6 +88,9 @@ struct WorstCase {
 impl CostEstimate {
     /// What its tokens cost if it uses as many as are expected.
     pub(crate) fn expected(&self) -> Spend {
+        if self.is_fixed {
+            return Spend { extra_tokens: 0, ..self.spend };
+        }
         self.price.spend(self.prompt_tokens, self.spend.tokens.saturating_sub(self.prompt_tokens))
     }
 
@@ -92,6 +103,9 @@ impl CostEstimate {
 
     /// Which pool learns from its end what is usual, if it asks for so many choices.
     pub(crate) fn learns(&self, choices: u64) -> Option<Learns> {
+        if self.is_fixed || self.of_kind.as_ref().is_some_and(|of| !of.measure.kind.is_like_chat()) {
+            return None;
+        }
         let is_small = self.cap.is_some_and(|cap| cap <= typical_output::FIRST);
         Some(Learns { pool: self.found.pool.clone(), choices: (!is_small).then_some(choices) })
     }
@@ -206,11 +220,21 @@ pub(crate) async fn estimate_cost(
     app: &App,
     (caller, session): (&Caller, Option<&Session>),
     asked: &Arc<RequestOutline>,
-    body: &Bytes,
+    (body, attached): (&Bytes, Attached),
     mut found: ResolvedModel,
     model: Arc<str>,
 ) -> Result<CostEstimate, Error> {
     let (head, is_embedding) = (&asked.head, asked.wire.is_embedding());
+    let tokenizer = found.pool.tokenizer;
+    let measure = match asked.kind {
+        Some(kind) => Some(Box::new(
+            Box::pin(words_off_reactor(body, move |body| Measure::of(kind, body, tokenizer, attached))).await?,
+        )),
+        None => None,
+    };
+    if let Some(measure) = measure.as_deref().filter(|measure| measure.kind.cap.is_none()) {
+        return kinds::estimate(app, (caller, session), *measure, (found, model));
+    }
     // Which model it will be is known only when the prompt is counted.
     let tenants = || {
         caller
@@ -223,7 +247,13 @@ pub(crate) async fn estimate_cost(
     let of_tokens = refuses(tenants(), |kind| kind.unit() == QuotaUnit::Tokens);
     let of_session = session.filter(|session| has_budget(session));
     let is_bound = of_session.is_some();
-    let prompt_tokens = prompt_tokens::count(asked, body, found.pool.tokenizer).await?;
+    let prompt_tokens = match &measure {
+        Some(measure) => measure.text_tokens(),
+        None => prompt_tokens::count(asked, body, tokenizer).await?,
+    };
+    // Each of several prompts has the context to itself, and a provider shortens a conversation by voice as it needs.
+    let is_spoken = asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
+    let in_context = if is_spoken { 0 } else { prompt_tokens / asked.prompt_count };
     let outline = asked.clone();
     let read = move |body: &[u8]| {
         // Whether it is to be kept in a cache for an hour, which is dearer.
@@ -242,8 +272,7 @@ pub(crate) async fn estimate_cost(
     let output_max = loop {
         // What becomes a cap does not shrink with what is usual.
         let typical_output = if is_ours { typical_output::FIRST } else { found.pool.typical_output.tokens() };
-        match found.pool.output_max(prompt_tokens, if is_embedding { Some(0) } else { head.output_max }, typical_output)
-        {
+        match found.pool.output_max(in_context, if is_embedding { Some(0) } else { head.output_max }, typical_output) {
             Ok(output_max) if head.output_max.is_none() => break output_max.saturating_add(head.thinking),
             Ok(output_max) => break output_max,
             Err(error) => match app.pools.larger(&found).filter(|_| caller.pass.is_none()) {
@@ -251,7 +280,7 @@ pub(crate) async fn estimate_cost(
                 // Agents ask for the longest answer that any model gives.
                 None => {
                     capped_by = Some("context");
-                    break found.pool.output_left(prompt_tokens).ok_or(error)?;
+                    break found.pool.output_left(in_context).ok_or(error)?;
                 }
             },
         }
@@ -262,7 +291,12 @@ pub(crate) async fn estimate_cost(
     };
     let is_chosen = head.output_max.or(found.pool.default_output).is_some();
     let is_capped = is_chosen || is_ours;
-    let (price, target_prices) = prices(app, caller, &model, &found);
+    let (price, target_prices) = match asked.kind {
+        Some(kind) => kinds::prices_of(app, (caller, session), kind, (&model, &found))?,
+        None => prices(app, caller, &model, &found),
+    };
+    let of_kind = measure.map(|measure| Box::new(OfKind { measure: *measure, price: price.clone() }));
+    let price = if is_spoken { price.at_dearest_medium() } else { price };
     let cap = is_capped.then_some(output_max);
     // Agents name caps that they hardly ever use: rates reserve what is usual, and quotas what may be.
     let is_large = output_max > typical_output::FIRST && !is_ours && !is_embedding;
@@ -289,12 +323,14 @@ pub(crate) async fn estimate_cost(
         spend,
         worst: None,
         capped_by,
+        of_kind,
+        is_fixed: false,
     };
     if holds_more || of_money {
         let profile = fit.found.pool.profile(&fit.model);
         let [for_minutes, for_hours] = profile.cache_write_percent();
         let known = profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX);
-        let left = fit.found.pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(prompt_tokens));
+        let left = fit.found.pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(in_context));
         fit.hold(WorstCase {
             tokens: holds_more,
             money: of_money,

@@ -41,8 +41,8 @@ pub(crate) async fn infer(
     request: Box<Request<Body>>,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let (head, body) = request.into_parts();
-    let (client, group) = (context.arrival.client, RouteGroup::of(route.wire));
+    let (mut head, body) = request.into_parts();
+    let (client, group) = (context.arrival.client, RouteGroup::of(&route));
     let caller = credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?;
     context.caller = Some(caller.clone());
     let key = head.headers.get(KEY).map_or(&b""[..], HeaderValue::as_bytes);
@@ -52,10 +52,14 @@ pub(crate) async fn infer(
     // People behind one key do not get each other's answers.
     let person = caller.people_by().and(caller.user);
     let key = short_hash(&[&caller.key_id, person.as_ref().map_or(&[], |id| &id[..]), key]);
-    let body = body::collect(&app.bodies, &head.headers, body, context).await?;
+    let (body, upload) = body::collect_any(&app.bodies, (&route, &head.headers), body, context).await?;
     // Gemini's streams have two forms under one path.
     let place = format!("{} {}\n", head.uri.path(), route.is_array);
-    let asked = off_reactor(&body, move |body| short_hash(&[place.as_bytes(), body])).await?;
+    let files = upload.as_ref().map_or_else(Vec::new, |upload| upload.digest.to_vec());
+    let asked = off_reactor(&body, move |body| short_hash(&[place.as_bytes(), body, &files])).await?;
+    if let Some(upload) = upload {
+        head.extensions.insert(upload);
+    }
     let right = match begin(&app.answers, KeyedRequest { owner: caller.key_id, key, asked }, context).await? {
         Turn::Answered(kept) => return Ok(kept.into_response()),
         Turn::AnswerRight(right) => right,

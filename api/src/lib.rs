@@ -9,6 +9,7 @@ mod early;
 mod fit;
 mod health;
 mod idempotency;
+mod inference;
 mod models;
 mod origins;
 mod outgoing;
@@ -22,6 +23,7 @@ mod responses;
 mod routes;
 mod server;
 mod settlement;
+mod sockets;
 mod target_prices;
 #[cfg(test)]
 mod tests;

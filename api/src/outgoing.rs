@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dialects::asked::RequestOutline;
 use dialects::chat::Changes;
 use dialects::cloud::{ClaudeHeaders, Cloud};
+use dialects::kinds;
 use dialects::models::Profile;
 use dialects::{UpstreamBody, Wire, embed, responses::reply};
 use engine::attempts::Attempts;
@@ -58,6 +59,8 @@ pub(crate) struct PreparedRequest {
 #[derive(Clone, Debug, PartialEq)]
 struct Form {
     wire: Wire,
+    /// Where a kind of call goes.
+    path_of_kind: Option<String>,
     profile: Profile,
     model: Arc<str>,
     output_max: Option<u64>,
@@ -69,13 +72,17 @@ struct Form {
 impl Form {
     fn of(source: Source<'_>, target: &Target) -> Result<Self, Error> {
         let asked = source.asked;
-        let wire = target.wire(asked.wire).ok_or_else(|| {
+        let model = target.model_named(&source.fit.found.model);
+        let lacks = |kind: &kinds::Kind| Error::NoSuchKind { model: asked.head.model.clone(), kind: kind.name };
+        let path_of_kind =
+            asked.kind.map(|kind| target.path_of(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
+        let wire = asked.kind.map(|kind| kind.wire).or_else(|| target.wire(asked.wire)).ok_or_else(|| {
             Error::invalid("model", format!("the provider of the model `{}` has no embeddings", asked.head.model))
         })?;
-        let model = target.model_named(&source.fit.found.model);
         let (wire, profile) = target.profile(asked.wire, wire, &model);
         Ok(Self {
             wire,
+            path_of_kind,
             profile,
             model,
             output_max: source.fit.cap,
@@ -90,8 +97,11 @@ impl Form {
         let (form, asked, body) = (self.clone(), source.asked.clone(), source.body.clone());
         let pool = source.fit.found.pool.clone();
         let written = off_reactor(source.body, move |_| {
-            let Form { wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud } = form;
+            let Form { wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, .. } = form;
             let changes = Changes { model, output_max, output_field, profile, caching: pool.caching() };
+            if let Some(kind) = asked.kind {
+                return Ok(kinds::outgoing(kind, &asked, &body, changes));
+            }
             let mut written = dialects::outgoing(&asked, &body, wire, changes)?;
             if has_foreign_seals && let Some(without) = dialects::without_seals(wire, &written.body.joined()) {
                 written.body = dialects::shared(&body, without.into());
@@ -107,9 +117,10 @@ impl Form {
         let is_stream = source.asked.head.stream;
         Ok(Outgoing {
             wire,
-            path: match self.cloud.as_deref() {
-                Some((cloud, _)) => cloud.path(wire, model, is_stream),
-                None => wire.path(model, is_stream),
+            path: match (&self.path_of_kind, self.cloud.as_deref()) {
+                (Some(path), _) => path.clone(),
+                (None, Some((cloud, _))) => cloud.path(wire, model, is_stream),
+                (None, None) => wire.path(model, is_stream),
             },
             written: written.await??,
             cache_write_percent: profile.cache_write_percent(),

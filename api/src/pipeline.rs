@@ -10,6 +10,7 @@
 
 mod admit;
 mod around_call;
+mod cache;
 mod call;
 mod decided;
 mod identify;
@@ -23,7 +24,7 @@ pub(crate) use read::find;
 
 use crate::fit::CostEstimate;
 use crate::outgoing::{PreparedRequest, Source};
-use crate::relay::{self, Terms};
+use crate::relay::{self, CacheStep, Line, Terms};
 use crate::responses::StoredConversation;
 use crate::settlement::Call;
 use admit::admit;
@@ -32,9 +33,11 @@ use bytes::Bytes;
 use call::call;
 use dialects::Route;
 use dialects::asked::RequestOutline;
+use dialects::kinds::Attached;
 use engine::admission::{Admitted, Session};
 use engine::app::App;
 use engine::attempts::{Attempts, ChosenTarget, FinalFailure};
+use engine::body::Upload;
 use engine::error::Error;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
@@ -56,6 +59,10 @@ struct IdentifiedRequest {
     caller: Arc<Caller>,
     headers: HeaderMap,
     body: Body,
+    /// Its files, where they were read before the pipeline began.
+    upload: Option<Arc<Upload>>,
+    /// The WebSocket to a provider that it is to go on.
+    line: Option<Arc<Line>>,
 }
 
 /// A request that is understood: for whom, how urgent, of which pool, how large.
@@ -80,9 +87,24 @@ struct ReadRequest {
     ahead: PreparedRequest,
     /// What the firewall does with its answer.
     screening: Option<Arc<AnswerRules>>,
+    /// The files of its form.
+    upload: Option<Arc<Upload>>,
+    line: Option<Arc<Line>>,
+    /// What the answer cache does for it.
+    cache: Option<Box<CacheStep>>,
+}
+
+/// What a request has beside its text.
+fn attached(upload: Option<&Upload>, line: Option<&Line>) -> Attached {
+    upload.map(|upload| upload.attached).or(line.map(|line| line.attached)).unwrap_or_default()
 }
 
 impl ReadRequest {
+    /// Whether its answer is in the cache.
+    fn is_cached(&self) -> bool {
+        matches!(self.cache.as_deref(), Some(CacheStep::Hit { .. }))
+    }
+
     fn source(&self) -> Source<'_> {
         let Self { asked, body, conversation, fit, attempts, headers, .. } = self;
         Source { asked, body, conversation: conversation.as_ref(), fit, attempts, headers }
@@ -90,6 +112,9 @@ impl ReadRequest {
 
     /// Writes a large request for a target before it asks for capacity.
     async fn write_ahead(&mut self, target: &Target) -> Result<(), Error> {
+        if self.is_cached() {
+            return Ok(());
+        }
         let mut ahead = std::mem::take(&mut self.ahead);
         let written = ahead.write(self.source(), target).await;
         self.ahead = ahead;
@@ -133,7 +158,7 @@ struct RunningCall {
     terms: Terms,
 }
 
-/// Serves one request for a completion or for embeddings, of whatever dialect. What comes before and after the wait for
+/// Serves one request for a model, of whatever kind and dialect. What comes before and after the wait for
 /// capacity has boxes of its own, so that a request that waits is small: thousands may.
 pub(crate) async fn infer(
     app: &App,

@@ -1,8 +1,11 @@
 //! Brings an upstream's answer to the client, and settles the call before the last byte: as a stream, event by event,
 //! or in one piece.
 
+mod cached;
 mod deadline;
 mod first;
+mod held;
+mod kinds;
 mod stream;
 
 use crate::reply::BUFFERING;
@@ -10,7 +13,9 @@ use crate::responses::StoredConversation;
 use crate::settlement::{Call, EndedBy, Ending};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+pub(crate) use cached::{CacheStep, Keeper};
 use dialects::chat::{Answer as WholeAnswer, AnswerSummary, Event, Stop, Usage};
+use dialects::kinds::{Gives, Kind};
 use dialects::openai::answer;
 use dialects::tokens::Meter;
 use dialects::{Meta, Reader, Turned, Wire, embed, json};
@@ -20,9 +25,11 @@ use engine::error::Error;
 use engine::screening::{AnswerRules, Findings, LateEnd, OutsideStream, Unscreened};
 use engine::upstream::{Answer, Client, OfCloud, passed_back};
 pub(crate) use first::listen;
+pub(crate) use held::{HeldCall, Line, OnLine};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
+pub(crate) use kinds::is_sound;
 use simdutf8::basic::from_utf8;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +62,12 @@ pub(crate) struct Terms {
     pub(crate) first: Vec<Bytes>,
     /// What the firewall does with the answer.
     pub(crate) screening: Option<Arc<AnswerRules>>,
+    /// Its kind, where it is no chat and no embedding.
+    pub(crate) kind: Option<&'static Kind>,
+    /// What the answer cache does with it.
+    pub(crate) cache: Option<Box<CacheStep>>,
+    /// Where it comes over a WebSocket.
+    pub(crate) on_line: Option<Box<OnLine>>,
 }
 
 /// Whether an answer is a stream.
@@ -80,10 +93,20 @@ pub(crate) async fn relay(
     if !reply.status().is_success() {
         return Box::pin(refusal(client, call, reply, terms)).await.map(|response| response.map(Body::from));
     }
+    if let Some(on) = terms.on_line.take() {
+        return Ok(HeldCall::reply(call, *on, &reply, terms));
+    }
+    let keeper = match terms.cache.take().map(|step| *step) {
+        Some(CacheStep::Hit { stored, usage, .. }) => return Ok(cached::give(call, stored, usage)),
+        Some(CacheStep::Miss(keeper)) => Some((keeper, terms.client, call.tell_use())),
+        None => None,
+    };
     let (head, body) = reply.into_parts();
     let is_translated = terms.client != terms.upstream || terms.meta.is_array;
     let is_stream = is(&head.headers, b"text/event-stream");
     let mut response = if is_stream {
+        // Events of pictures and sound have no texts.
+        terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.gives != Gives::Text));
         let outside = terms.screening.clone().filter(|rules| rules.outside.is_some());
         let (wire, id, counts) = (terms.client, terms.id, call.findings().map(|findings| findings.counts()));
         let content_type = if terms.meta.is_array { "application/json" } else { "text/event-stream; charset=utf-8" };
@@ -103,6 +126,10 @@ pub(crate) async fn relay(
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         }
         response
+    } else if is_sound(&terms, &head.headers) {
+        Response::new(kinds::sound(client, call, head.status, body, &terms))
+    } else if let Some(kind) = terms.kind.filter(|kind| !kind.is_like_chat()) {
+        Response::new(Box::pin(kinds::whole(client, (call, kind), head.status, body, &terms)).await?)
     } else {
         whole(client, call, head.status, body, terms).await?
     };
@@ -115,7 +142,10 @@ pub(crate) async fn relay(
     if is_stream {
         response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
     }
-    Ok(response)
+    Ok(match keeper {
+        Some((keeper, wire, used)) => keeper.copy(response, wire, used),
+        None => response,
+    })
 }
 
 fn is(headers: &HeaderMap, media_type: &[u8]) -> bool {
@@ -243,6 +273,9 @@ pub(crate) async fn refusal(
     let bytes = collect(client, body, terms.deadline, client.idle_max).await;
     let http_status = status.as_u16();
     let ending = match &bytes {
+        Ok(_) if terms.kind.is_some_and(|kind| !kind.is_like_chat()) => {
+            Ending::Answered { http_status, usage: Usage::default() }
+        }
         Ok(bytes) => Ending::Answered { http_status, usage: named_usage(bytes, &call, terms.meter) },
         Err(error) => Ending::Cut { http_status, usage: Usage::default(), by: EndedBy::of(error) },
     };

@@ -152,6 +152,9 @@ fn ours(headers: &mut HeaderMap, context: &RequestContext, overhead_us: u64) {
     {
         headers.insert(const { named("x-tokligence-changed") }, names);
     }
+    if let Some(outcome) = context.cache {
+        headers.insert(const { named("x-tokligence-cache") }, HeaderValue::from_static(outcome));
+    }
     if let Some(limit) = context.capped_by {
         headers.insert(const { named("x-tokligence-output-capped-by") }, HeaderValue::from_static(limit));
     }

@@ -1,26 +1,22 @@
 //! Every route in one table, and the layers around it in order:
 //! arrival (id, clock) > panics become 500 > route > what is known of the request becomes headers.
 
-use crate::early::EarlyReply;
-use crate::reply;
-use crate::{counting, health, idempotency, models, origins, pipeline, request_rules, responses, visits};
+use crate::inference::{context, infer};
+use crate::{counting, health, models, origins, reply, responses, sockets};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::routing::{MethodRouter, get, post, post_service};
+use dialects::kinds::{KINDS, REALTIME, Sent};
 use dialects::{Family, Route, Wire};
 use engine::app::App;
 use engine::envelope;
 use engine::error::Error;
-use engine::marketplace;
-use engine::metrics::RequestEnd;
-use engine::request_context::{Arrival, RequestContext};
-use engine::traces::Traced;
+use engine::request_context::Arrival;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use http::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
-use http::{Method, Response, Version};
+use http::header::{CONNECTION, HeaderName, HeaderValue};
+use http::{Method, Response, StatusCode, Version};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
@@ -47,6 +43,12 @@ pub fn router(app: Arc<App>) -> Router {
             .route(&at(base, "/models"), get(list_models))
             .route(&at(base, "/models/{*id}"), get(one_model).post(gemini));
     }
+    // Cohere's SDK has its own version in the path.
+    for kind in KINDS.into_iter().filter(|kind| kind.name == "rerank") {
+        for base in ["/v2", "/v1/v2"] {
+            table = table.route(&at(base, kind.path), inference(app.clone(), Route::of_kind(kind)));
+        }
+    }
     table
         .route("/health", get(|State(app): Shared| async move { health::health(&app) }))
         .route("/health/live", get(|| async { health::live() }))
@@ -64,14 +66,17 @@ fn at(base: &str, path: &str) -> String {
 
 fn openai_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<Arc<App>> {
     let table = table
-        .route(&at(base, "/chat/completions"), inference(app.clone(), Wire::Chat))
-        .route(&at(base, "/embeddings"), inference(app.clone(), Wire::Embeddings));
+        .route(&at(base, "/chat/completions"), inference(app.clone(), Route::of(Wire::Chat)))
+        .route(&at(base, "/embeddings"), inference(app.clone(), Route::of(Wire::Embeddings)));
     if base == "/v1beta/openai" {
         // Google's has no responses.
         return table;
     }
-    table
-        .route(&at(base, "/responses"), inference(app.clone(), Wire::Responses))
+    let over_http = KINDS.into_iter().filter(|kind| kind.sent != Sent::Socket);
+    over_http
+        .fold(table, |table, kind| table.route(&at(base, kind.path), inference(app.clone(), Route::of_kind(kind))))
+        .route(&at(base, REALTIME.path), get(|State(app): Shared, request| sockets::open_realtime(app, request)))
+        .route(&at(base, "/responses"), inference(app.clone(), Route::of(Wire::Responses)).get(responses_socket))
         .route(&at(base, "/responses/input_tokens"), post(count_input))
         .route(&at(base, "/responses/{id}"), get(one_response).delete(remove_response))
         .route(&at(base, "/responses/{id}/input_items"), get(input_items))
@@ -79,7 +84,7 @@ fn openai_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<
 
 fn anthropic_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<Arc<App>> {
     table
-        .route(&at(base, "/messages"), inference(app.clone(), Wire::Anthropic))
+        .route(&at(base, "/messages"), inference(app.clone(), Route::of(Wire::Anthropic)))
         .route(&at(base, "/messages/count_tokens"), post(count_messages))
 }
 
@@ -112,7 +117,7 @@ pub(crate) fn enter(
         if !response.headers().contains_key(const { HeaderName::from_static("x-request-id") }) {
             reply::stamp(response.headers_mut(), &app, arrival.id);
         }
-        if keeps_open && app.is_draining() {
+        if keeps_open && app.is_draining() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             // The client leaves by itself: were an idle connection closed on it, its next request could cross that.
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -121,9 +126,16 @@ pub(crate) fn enter(
 }
 
 /// A route of inference: a service, since the future of an axum handler would keep the room of the request several times.
-fn inference(app: Arc<App>, wire: Wire) -> MethodRouter<Arc<App>> {
-    let serve = move |request| infer(app.clone(), Route::of(wire), Box::new(request)).map(Ok::<_, Infallible>);
+fn inference(app: Arc<App>, route: Route) -> MethodRouter<Arc<App>> {
+    let serve = move |request| infer(app.clone(), route.clone(), Box::new(request)).map(Ok::<_, Infallible>);
     post_service(tower::service_fn(serve))
+}
+
+async fn responses_socket(State(app): Shared, request: Request) -> Response<Body> {
+    match sockets::is_wanted(request.headers()) {
+        true => sockets::open_responses(app, request).await,
+        false => wrong_method(State(app), request.method().clone(), request).await,
+    }
 }
 
 async fn count_messages(State(app): Shared, request: Request) -> Response<Body> {
@@ -172,55 +184,6 @@ async fn gemini(State(app): Shared, id: Result<Path<String>, PathRejection>, req
     }
 }
 
-fn infer(app: Arc<App>, route: Route, request: Box<Request>) -> EarlyReply {
-    let mut context = context(&app, &request, route.wire.family());
-    context.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
-    context.trace = app.traces.begin(request.headers(), context.arrival.id.0, context.arrival.at_us);
-    let trace = context.trace.as_ref().map(|trace| trace.id());
-    let (wire, watched) = (route.wire, (context.arrival.id, context.called.clone()));
-    let watching = app.clone();
-    let serving: BoxFuture<'static, Response<Body>> =
-        // A buyer's client may have sent an idempotency key along, which its own gateway answers for.
-        if request.headers().contains_key(marketplace::PASS) {
-            Box::pin(async move {
-                let outcome = visits::infer(&app, route, request, &mut context).await;
-                finish(&app, &context, outcome)
-            })
-        } else if request.headers().contains_key(const { HeaderName::from_static(idempotency::KEY) }) {
-            Box::pin(infer_once(app, route, request, context))
-        } else {
-            Box::pin(async move {
-                let outcome = pipeline::infer(&app, route, request, &mut context).await;
-                finish(&app, &context, outcome)
-            })
-        };
-    let serving = match trace {
-        Some(trace) => Box::pin(Traced::new(trace, serving)),
-        None => serving,
-    };
-    EarlyReply::new(watching, watched, wire, serving)
-}
-
-/// A request with an idempotency key goes on when its client leaves, in a task of its own.
-async fn infer_once(app: Arc<App>, route: Route, request: Box<Request>, mut context: RequestContext) -> Response<Body> {
-    let (family, id) = (context.family, context.arrival.id);
-    let served = tokio::spawn(async move {
-        let outcome = idempotency::infer(&app, route, request, &mut context).await;
-        finish(&app, &context, outcome)
-    });
-    served.await.unwrap_or_else(|error| {
-        tracing::error!(request_id = %id, %error, "a handler ended early");
-        envelope::respond(&Error::Internal, family, id)
-    })
-}
-
-fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
-    if outcome.is_err() && !context.was_sent {
-        app.metrics.ended(RequestEnd::Refused);
-    }
-    reply::finish(app, context, outcome)
-}
-
 async fn count(app: &App, route: Route, request: Request) -> Response<Body> {
     let mut context = context(app, &request, route.wire.family());
     let outcome = counting::count(app, route, request, &mut context).await;
@@ -244,7 +207,7 @@ async fn one_model(State(app): Shared, id: Result<Path<String>, PathRejection>, 
 async fn unknown(State(app): Shared, request: Request) -> Response<Body> {
     let mut context = context(&app, &request, family_of(&request));
     context.is_probe = request.method().is_safe();
-    if wants_websocket(&request) {
+    if sockets::is_wanted(request.headers()) {
         return reply::finish(&app, &context, Err(Error::NoWebSocket));
     }
     let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
@@ -257,24 +220,11 @@ async fn wrong_method(State(app): Shared, method: Method, request: Request) -> R
     }
     let mut context = context(&app, &request, family_of(&request));
     context.is_probe = method.is_safe();
-    let error = match wants_websocket(&request) {
+    let error = match sockets::is_wanted(request.headers()) {
         true => Error::NoWebSocket,
         false => Error::MethodNotAllowed { method: method.to_string() },
     };
     reply::finish(&app, &context, Err(error))
-}
-
-/// Agents try one first, and go on over HTTP when they are told that there is none.
-fn wants_websocket(request: &Request) -> bool {
-    let upgrade = request.headers().get(UPGRADE).map(HeaderValue::as_bytes);
-    upgrade.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"))
-}
-
-fn context(app: &App, request: &Request, family: Family) -> RequestContext {
-    let arrival = request.extensions().get::<Arrival>().copied();
-    let arrival =
-        arrival.unwrap_or_else(|| Arrival { id: app.ids.next(), at_us: base::clock::boot_us(), client: None });
-    RequestContext { tag: request_rules::tag(request.headers()), ..RequestContext::new(arrival, family) }
 }
 
 /// Whose client it is, on routes that several share, and on unknown ones.

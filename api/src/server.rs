@@ -6,6 +6,7 @@ mod socket;
 
 use crate::origins::{self, AllowedOrigins};
 use crate::routes;
+use crate::sockets::{self, Handover};
 use axum::Router;
 use axum::body::Body;
 use engine::app::App;
@@ -213,7 +214,12 @@ async fn serve_requests(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let socket = TokioIo::new(socket);
     let shared = listening.clone();
-    let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
+    let handover = Handover::new(listening.stopping.clone());
+    let offered = handover.clone();
+    let service = hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
+        if sockets::is_wanted(request.headers()) {
+            request.extensions_mut().insert(offered.clone());
+        }
         let waits = request.headers().contains_key(EXPECT);
         let client = shared.proxies.client(client, request.headers());
         let origin = shared.origins.of(&request);
@@ -238,7 +244,21 @@ async fn serve_requests(
         })
     });
     match version {
-        Version::One => Box::pin(watcher.watch(listening.http1.serve_connection(socket, service))).await?,
+        Version::One => {
+            // The watcher takes no connection that may become a WebSocket.
+            let mut connection = Box::pin(listening.http1.serve_connection(socket, service).with_upgrades());
+            // A token of its own: all connections would take turns at the lock of a shared one.
+            let stopping = Box::pin(listening.stopping.child_token().cancelled_owned());
+            match futures_util::future::select(&mut connection, stopping).await {
+                Either::Left((ended, _)) => ended?,
+                Either::Right(_) => {
+                    connection.as_mut().graceful_shutdown();
+                    connection.as_mut().await?;
+                }
+            }
+            drop(connection);
+            handover.serve().await;
+        }
         Version::Two => Box::pin(watcher.watch(listening.http2.serve_connection(socket, service))).await?,
     }
     Ok(())

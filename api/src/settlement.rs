@@ -3,7 +3,8 @@
 //! at the last moment (rule g of the ledger).
 
 use crate::counted_spend;
-use dialects::chat::{AnswerSummary, Basis, HostedCalls, Usage};
+use dialects::chat::{AnswerSummary, Basis, HostedCalls, Units, Usage};
+use dialects::kinds::{Kind, Measure, Told};
 use engine::admission::Admitted;
 use engine::app::App;
 use engine::circuits::Probe;
@@ -17,7 +18,7 @@ use engine::screening::CallFindings;
 use engine::traces::{CallTrace, Said};
 use ledger::model::Spend;
 use memchr::memmem;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::prices::Price;
 use store::usage::decisions::{Called, Decision, End};
@@ -87,6 +88,11 @@ pub(crate) struct CallTerms {
     /// The most that it can have used where the upstream does not say.
     pub(crate) used_max: u64,
     pub(crate) price: Price,
+    /// Its kind, where it is no chat and no embedding; and what is known of one whose size its request tells.
+    pub(crate) kind: Option<&'static Kind>,
+    pub(crate) measure: Option<Box<Measure>>,
+    /// Learns what it used and what its vendor takes for writing a cache, if it is answered to the end.
+    pub(crate) used: Option<Arc<OnceLock<(Usage, [u64; 2])>>>,
     /// Whether its cloud keeps it in one region, and its price takes more for that. No answer says so there.
     pub(crate) in_region: bool,
     /// What a token costs that its vendor puts into a cache; see [`Price::charge`].
@@ -195,7 +201,27 @@ impl Call {
 
     /// What was used, by what was seen of the answer.
     pub(crate) fn usage(&self, seen: &mut AnswerSummary) -> Usage {
-        seen.usage(self.terms.prompt_tokens, self.terms.used_max)
+        match self.terms.measure {
+            Some(_) => self.told(&seen.told),
+            None => seen.usage(self.terms.prompt_tokens, self.terms.used_max),
+        }
+    }
+
+    /// What a call of a kind used whose answer told this.
+    pub(crate) fn told(&self, told: &Told) -> Usage {
+        let price = &self.terms.price;
+        let used = |measure: &Measure| measure.used(told, price.goes_by_tokens(), price.goes_by(measure.kind.unit));
+        self.terms.measure.as_deref().map(used).unwrap_or_default()
+    }
+
+    /// Gives what learns its use.
+    pub(crate) fn tell_use(&mut self) -> Arc<OnceLock<(Usage, [u64; 2])>> {
+        self.terms.used.insert(Arc::default()).clone()
+    }
+
+    /// Its provider names it later than in the head of an answer.
+    pub(crate) fn named_at_provider(&mut self, id: &str) {
+        self.id_at_provider = self.notes_terms.then(|| id.into());
     }
 
     /// What an upstream says that was used, as far as that can be.
@@ -309,6 +335,14 @@ impl Call {
     fn settle(&self, mut open: Open, admitted: Option<Admitted>, ending: Ending, decision: Option<Box<Decision>>) {
         let terms = &self.terms;
         let (status, http_status, usage, charged) = match ending {
+            // An answer of the cache has taken no tokens of any model.
+            Ending::Answered { http_status, usage } if usage.repeated_at_percent.is_some() => {
+                (Status::Ok, http_status, usage, 0)
+            }
+            Ending::Unknown { .. } if terms.measure.is_some() => {
+                let usage = self.told(&Told::default());
+                (Status::Cut, 0, usage, usage.total())
+            }
             Ending::Answered { http_status, usage } => (Status::Ok, http_status, usage, usage.total()),
             Ending::Cut { http_status, usage, .. } => (Status::Cut, http_status, usage, usage.total()),
             Ending::Unread => (Status::Cut, 0, Usage::default(), 0),
@@ -329,6 +363,9 @@ impl Call {
         if let Some(learns) = terms.learns.as_ref().filter(|_| is_answer) {
             learns.note(usage, used, terms.prompt_tokens);
         }
+        if let Some(told) = terms.used.as_ref().filter(|_| is_answer) {
+            told.get_or_init(|| (usage, terms.cache_write_percent));
+        }
         let settled = Settled {
             status,
             prompt_tokens: usage.prompt,
@@ -342,8 +379,9 @@ impl Call {
             wait_us: u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX),
             findings: terms.findings.as_ref().and_then(|findings| findings.settle()),
             id_at_provider: self.id_at_provider.clone(),
-            billed: (self.notes_terms && is_known)
-                .then(|| store::usage::Billed::of(&usage, terms.cache_write_percent, terms.deal.is_some())),
+            billed: (self.notes_terms && (is_known || terms.measure.is_some())).then(|| {
+                store::usage::Billed::of(&usage, terms.cache_write_percent, terms.deal.is_some()).of_kind(terms.kind)
+            }),
         };
         let is_dealt = is_known && (200..300).contains(&http_status) && usage.total() > 0;
         if let Some(deal) = terms.deal.as_ref().filter(|_| is_dealt) {
@@ -366,7 +404,9 @@ impl Call {
             };
             give_back(admitted, used, if is_seen { Duration::ZERO } else { self.cancel_grace });
         }
-        self.metrics.settled(usage.prompt, usage.completion, self.reserved);
+        if usage.repeated_at_percent.is_none() {
+            self.metrics.settled(usage.prompt, usage.completion, self.reserved);
+        }
         if self.is_last {
             self.metrics.ended(match status {
                 Status::Ok if (200..300).contains(&http_status) => RequestEnd::Ok,
@@ -380,8 +420,12 @@ impl Call {
     fn incomplete(&self, ending: Ending, usage: Usage) -> Option<Incomplete> {
         let is_reported = matches!(ending, Ending::Answered { .. }) && usage.basis == Basis::Reported;
         match usage.basis {
-            _ if usage.total() == 0 && usage.hosted == HostedCalls::default() => None,
+            _ if usage.total() == 0 && usage.hosted == HostedCalls::default() && usage.units == Units::default() => {
+                None
+            }
             Basis::Implausible => Some(Incomplete::Implausible),
+            _ if self.terms.kind.is_some_and(|kind| !self.terms.price.covers(kind)) => Some(Incomplete::Unpriced),
+            _ if self.terms.measure.is_some() => (!is_reported).then_some(Incomplete::Estimated),
             _ if usage.is_incomplete || self.terms.price.unknown_part(&usage) => Some(Incomplete::Unpriced),
             _ => (!is_reported).then_some(Incomplete::Estimated),
         }
@@ -391,7 +435,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         let usage = Usage { prompt: self.terms.prompt_tokens, basis: Basis::Counted, ..Usage::default() };
-        self.close(if self.terms.streamed {
+        self.close(if self.terms.streamed && self.terms.measure.is_none() {
             Ending::Cut { http_status: 0, usage, by: EndedBy::Client }
         } else {
             Ending::Unknown { by: EndedBy::Client }

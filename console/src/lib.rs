@@ -3,6 +3,7 @@
 
 mod admin;
 mod audit_words;
+mod cache;
 mod call;
 mod changes;
 mod chart;

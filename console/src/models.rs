@@ -116,6 +116,12 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
             }
             button { "Set it" }
         })) }
+        section { h2 { "Price of pictures, sound, pages or requests" } (form(view, &format!("put /prices/{}", part(name)), &html! {
+            div.fields { @for (name, form, what) in OF_KINDS { (field(&format!("Dollars for {what}"), &format!("{name}:{form}"), "none")) }
+                (field("Dollars for a million tokens of text, read", "input_nano_usd_per_1k:per_million", "none"))
+                (field("Dollars for a million tokens of text, written", "output_nano_usd_per_1k:per_million", "none")) }
+            button { "Set these" }
+        })) }
         section { h2 { "Where it is called" }
             @if is_ours { (targets(view, &path, &model)) }
             @else { p.quiet { "That stands in the nodes' files, and is changed there." } }
@@ -128,6 +134,17 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
     Ok(Page::new(name, live).with(still).every(5))
 }
 
+/// Prices of other kinds of calls: the field, how it is typed, and what it is for.
+const OF_KINDS: [(&str, &str, &str); 7] = [
+    ("image_nano_usd", "dollars", "a picture"),
+    ("minute_nano_usd", "dollars", "a minute heard"),
+    ("characters_nano_usd_per_1k", "per_million", "a million characters spoken"),
+    ("page_nano_usd", "dollars", "a page"),
+    ("request_nano_usd", "dollars", "a request"),
+    ("media_input_nano_usd_per_1k", "per_million", "a million tokens of sound or pictures, read"),
+    ("media_output_nano_usd_per_1k", "per_million", "a million tokens of sound or pictures, written"),
+];
+
 /// What tokens of a model cost, in dollars for a million.
 fn price(prices: &Value, name: &str) -> Markup {
     let found = entries(prices, "prices").filter(|price| price["model"] == name).last();
@@ -137,6 +154,9 @@ fn price(prices: &Value, name: &str) -> Markup {
         @if prices.is_null() { p.quiet { "Unknown for now." } }
         @else if let (Some(input), Some(output)) = (per_million("input_nano_usd_per_1k"), per_million("output_nano_usd_per_1k")) {
             p { (input) " for a million tokens of prompts, " (output) " for a million of answers." }
+            @for (field, form, what) in OF_KINDS { @if let Some(nano) = found.and_then(|price| price[field].as_u64()) {
+                p { "$" (store::identity::Dollars(nano.saturating_mul(if form == "dollars" { 1 } else { 1_000 }))) " for " (what) "." }
+            } }
         } @else { p.quiet { "None is set for this name: what it costs may be unknown, and no budget in dollars counts it then." } }
     }
 }

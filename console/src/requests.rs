@@ -106,7 +106,7 @@ pub(crate) async fn one(view: &View, id: &str) -> Page {
             }))
             @for call in entries(&found, "calls") {
                 dl { @for (name, field) in [("provider", "provider"), ("id there", "provider_request_id"), ("prompt tokens", "prompt_tokens"),
-                    ("tokens of the answer", "completion_tokens"), ("tag", "tag"), ("session", "session_id"), ("firewall", "findings"),
+                    ("tokens of the answer", "completion_tokens"), ("kind", "kind"), ("used beside tokens", "units"), ("tag", "tag"), ("session", "session_id"), ("firewall", "findings"),
                     ("cut off by", "incomplete")] {
                     @if !call[field].is_null() { dt { (name) } dd { (text(&call[field])) } }
                 } }

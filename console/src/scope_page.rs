@@ -34,12 +34,14 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, Refused> {
         (levels(&quotas))
     };
     let is_fixed = is_over || view.only_looks() || view.is_lead() && kind == "team";
+    let cache = crate::cache::section(view, kind, &id).await;
     let still = html! { @if !is_fixed {
         section { h2 { "Change a limit" } (changes(view, &address, &one)) (profile(view, &address, &one, &profiles))
             @if entries(&quotas, "quotas").any(|quota| text(&quota["quota"]).contains("nano_usd")) { (extra(view, kind, &id)) }
             (for_models(view, kind, &id))
         }
         (settings(view, kind, &address, &one, &profiles))
+        (cache)
         section { h2 { "End or renew" } div.row {
             @if kind == "key" {
                 (button(view, &format!("post {address}/rotate"), &[], "Renew its secret"))

@@ -9,6 +9,7 @@ use super::json::{self, Field, Member, range_in};
 use super::{Wire, not_json, splice};
 use crate::chat::{Head, Service};
 use crate::error::Error;
+use crate::kinds::Kind;
 use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, Piece, Tokenizer};
 use memchr::memmem::Finder;
 use serde::Deserialize;
@@ -27,6 +28,10 @@ const OUTPUT_MAX: u64 = 1 << 31;
 pub struct RequestOutline {
     /// Its form.
     pub wire: Wire,
+    /// Its kind, where it is no chat and no embedding.
+    pub kind: Option<&'static Kind>,
+    /// How many prompts it has that are answered each by itself.
+    pub prompt_count: u64,
     /// What the gateway needs to know.
     pub head: Head,
     /// Just after the opening brace of the body.
@@ -102,21 +107,9 @@ impl<N: Names> Field for KnownTop<N> {
 /// # Errors
 /// [`Error::Invalid`] names the member that is missing or of a wrong type.
 pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
-    let message = "the request body is not valid UTF-8".to_owned();
-    let text = from_utf8(body).map_err(|_| Error::Invalid { message, param: None })?;
+    let text = utf8(body)?;
     let members = json::members::<KnownTop<N>>(text).map_err(|cause| not_json(&cause))?;
-    let mut asked = RequestOutline {
-        wire,
-        head: Head { choices: 1, ..Head::default() },
-        open: text.find('{').map_or(0, |at| at + 1),
-        models: Vec::new(),
-        caps: Vec::new(),
-        homes: Vec::new(),
-        stream_options: Vec::new(),
-        prompts: Vec::new(),
-        schemas: Vec::new(),
-        others: Vec::new(),
-    };
+    let mut asked = RequestOutline::empty(wire, text);
     let mut has_prompt = false;
     for Member { field: KnownTop(top, _), raw } in members {
         has_prompt |= top == Top::Prompt(N::PROMPT);
@@ -131,7 +124,61 @@ pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, 
     Ok(asked)
 }
 
+/// Reads the head of a request of a kind, whose members are `named` by its row.
+pub(crate) fn read_kind(
+    kind: &'static Kind,
+    body: &[u8],
+    named: impl Fn(&str) -> Option<Top>,
+) -> Result<RequestOutline, Error> {
+    struct ByRow;
+    impl Names for ByRow {
+        const PROMPT: &'static str = "";
+        fn named(_: &str) -> Option<Top> {
+            None
+        }
+    }
+    let text = utf8(body)?;
+    let Members(members) = serde_json::from_str(text).map_err(|cause| not_json(&cause))?;
+    let mut asked = RequestOutline { kind: Some(kind), ..RequestOutline::empty(kind.wire, text) };
+    for (name, raw) in members {
+        match named(&name) {
+            // As a form says it.
+            Some(Top::Stream) => asked.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
+            Some(top) => asked.take::<ByRow>(text, top, raw)?,
+            None => {}
+        }
+    }
+    Ok(asked)
+}
+
+fn utf8(body: &[u8]) -> Result<&str, Error> {
+    from_utf8(body)
+        .map_err(|_| Error::Invalid { message: "the request body is not valid UTF-8".to_owned(), param: None })
+}
+
 impl RequestOutline {
+    fn empty(wire: Wire, text: &str) -> Self {
+        Self {
+            wire,
+            kind: None,
+            prompt_count: 1,
+            head: Head { choices: 1, ..Head::default() },
+            open: text.find('{').map_or(0, |at| at + 1),
+            models: Vec::new(),
+            caps: Vec::new(),
+            homes: Vec::new(),
+            stream_options: Vec::new(),
+            prompts: Vec::new(),
+            schemas: Vec::new(),
+            others: Vec::new(),
+        }
+    }
+
+    /// What traces call it.
+    pub fn operation(&self) -> &'static str {
+        self.kind.map_or_else(|| self.wire.operation(), |kind| kind.name)
+    }
+
     fn take<N: Names>(&mut self, text: &str, top: Top, raw: &str) -> Result<(), Error> {
         let (at, head) = (range_in(text, raw), &mut self.head);
         match top {
@@ -169,7 +216,8 @@ impl RequestOutline {
 
     fn take_cap(&mut self, name: &'static str, raw: &str, value: Range<usize>) -> Result<(), Error> {
         // Anthropic's way to fill its cache without an answer (platform.claude.com, prompt caching).
-        let least = u64::from(self.wire != Wire::Anthropic);
+        // Evaluations ask old completions for the probabilities of a prompt in the same way.
+        let least = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(Kind::is_like_chat));
         let cap = integer(name, raw, least, OUTPUT_MAX)?;
         self.head.output_max = self.head.output_max.max(cap);
         self.caps.push(Cap { is_null: cap.is_none(), value });

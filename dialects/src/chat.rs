@@ -13,8 +13,9 @@ pub(crate) use request::{
     Turn,
 };
 pub(crate) use usage::Extras;
-pub use usage::{Basis, BilledAs, HostedCalls, Usage};
+pub use usage::{Basis, BilledAs, HostedCalls, Units, Usage};
 
+use crate::kinds::Told;
 use crate::models::Profile;
 use crate::tokens::{Meter, Piece};
 
@@ -87,6 +88,8 @@ pub trait Beginnings: std::fmt::Debug {
 pub struct AnswerSummary {
     /// The last usage that the upstream reported.
     pub usage: Option<Usage>,
+    /// What the answer of a kind told of its use.
+    pub told: Told,
     /// A choice said why it ended.
     pub finished: bool,
     /// The stream's end mark came.
@@ -100,7 +103,7 @@ pub struct AnswerSummary {
 impl AnswerSummary {
     /// `written` counts what the model writes.
     pub fn new(written: Meter) -> Self {
-        Self { usage: None, finished: false, done: false, written, extras: Extras::default() }
+        Self { usage: None, told: Told::default(), finished: false, done: false, written, extras: Extras::default() }
     }
 
     /// Takes note of an event.

@@ -21,6 +21,7 @@ pub mod gemini;
 pub mod habits;
 mod halves;
 pub mod json;
+pub mod kinds;
 mod lanes;
 pub mod messages;
 pub mod models;
@@ -30,6 +31,7 @@ pub mod person;
 mod pieces;
 pub mod refusal;
 mod refused_parts;
+pub mod repeatable;
 pub mod responses;
 mod schema;
 mod seals;
@@ -45,6 +47,7 @@ pub mod vendor;
 mod words;
 
 use asked::RequestOutline;
+use build::escaped;
 use bytes::Bytes;
 use chat::{Answer, Block, Changes, Event, Failure};
 pub use error::Error;
@@ -134,12 +137,19 @@ pub struct Route {
     pub stream: bool,
     /// Whether a stream is to be a JSON array.
     pub is_array: bool,
+    /// Its kind, where it is no chat and no embedding.
+    pub kind: Option<&'static kinds::Kind>,
 }
 
 impl Route {
     /// A route that says nothing else.
     pub fn of(wire: Wire) -> Self {
-        Self { wire, model: None, stream: false, is_array: false }
+        Self { wire, model: None, stream: false, is_array: false, kind: None }
+    }
+
+    /// That of a kind.
+    pub fn of_kind(kind: &'static kinds::Kind) -> Self {
+        Self { kind: Some(kind), ..Self::of(kind.wire) }
     }
 }
 
@@ -257,6 +267,9 @@ impl Wire {
     /// # Errors
     /// [`Error::Invalid`] names the member that is missing or of a wrong type.
     pub fn head(route: &Route, body: &[u8]) -> Result<RequestOutline, Error> {
+        if let Some(kind) = route.kind {
+            return kinds::head(kind, body);
+        }
         let mut asked = match route.wire {
             Self::Chat => openai::head(body)?,
             Self::Responses => responses::head(body)?,
@@ -286,18 +299,6 @@ impl Wire {
         let kind = if model.contains('/') { "" } else { "models/" };
         format!("/{kind}{}:{verb}", escaped(model))
     }
-}
-
-/// A model's name as a part of a path.
-fn escaped(model: &str) -> String {
-    let mut out = String::with_capacity(model.len());
-    for byte in model.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'/' | b'@' => out.push(byte as char),
-            byte => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }
 
 /// A request as an upstream takes it.

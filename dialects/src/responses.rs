@@ -4,6 +4,7 @@
 pub mod items;
 pub(crate) mod read;
 pub mod reply;
+pub mod socket;
 pub(crate) mod stream;
 mod usage;
 pub(crate) mod write;

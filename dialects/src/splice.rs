@@ -22,6 +22,9 @@ pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>)
         let name = quoted(changes.model);
         edits.extend(asked.models.iter().map(|at| (at.clone(), name.clone())));
     }
+    if asked.kind.is_some() && asked.models.is_empty() {
+        first = format!(r#""model":{},"#, quoted(changes.model));
+    }
     splice_caps(asked, changes, &mut edits, &mut first);
     if asked.wire == Wire::Chat {
         rename_caps(asked, body, changes, &mut edits);

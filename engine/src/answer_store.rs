@@ -1,9 +1,11 @@
 //! Where answers are kept: files in folders by the hour of their requests, on the disk of the node that made them. A file
 //! is whole or none: it begins with its checksum. Other nodes fetch it from here, and wait while its request runs.
 
+mod cached;
 mod copied;
 mod disk_space;
 
+pub use cached::Cached;
 pub use copied::CopiedBody;
 
 use crate::error::Error;
@@ -22,6 +24,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::config;
@@ -73,6 +76,8 @@ impl Answers {
             bytes_max: config.max_bytes,
             room: DiskSpace::new(config.max_total_mb.saturating_mul(1 << 20)),
             running: Mutex::default(),
+            misses: AtomicUsize::new(0),
+            is_full: AtomicBool::new(false),
         });
         store.leader.group().keep(store.clone());
         tokio::task::spawn_blocking({
@@ -102,6 +107,9 @@ pub struct AnswerStore {
     room: DiskSpace,
     /// Requests of this node that have a key, or try to. Their senders go when they are over.
     running: Mutex<HashMap<[u8; 16], watch::Receiver<()>>>,
+    /// How often the cache had nothing, and whether it has all the claims that it may.
+    misses: AtomicUsize,
+    is_full: AtomicBool,
 }
 
 impl fmt::Debug for AnswerStore {
@@ -207,10 +215,18 @@ impl AnswerStore {
 
     /// Has the ledger decide who answers under a key.
     pub async fn claim(self: &Arc<Self>, keyed: KeyedRequest, id: RequestId) -> Result<ClaimResult, Error> {
+        self.claim_for(keyed, id, self.hours.saturating_mul(HOUR_US)).await
+    }
+
+    async fn claim_for(
+        self: &Arc<Self>,
+        keyed: KeyedRequest,
+        id: RequestId,
+        ttl_us: u64,
+    ) -> Result<ClaimResult, Error> {
         // It is known here before others get it from the ledger.
         let right = AnswerRight::begin(self, keyed, id);
         let KeyedRequest { key, asked, .. } = keyed;
-        let ttl_us = self.hours.saturating_mul(HOUR_US);
         let op = Op::Claim { key, node: self.node, request: id.0, asked, ttl_us };
         let deadline = clock::boot() + DECIDED_WITHIN;
         let mut may_be_claimed = false;
@@ -369,12 +385,12 @@ impl AnswerRight {
     }
 
     /// The request.
-    pub(crate) fn request(&self) -> RequestId {
+    pub fn request(&self) -> RequestId {
         self.request
     }
 
     /// The largest answer that is kept.
-    pub(crate) fn bytes_max(&self) -> usize {
+    pub fn bytes_max(&self) -> usize {
         self.store.bytes_max
     }
 

@@ -5,6 +5,7 @@ use crate::answer_store::Answers;
 use crate::attempts::{Retries, RoutingPolicy};
 use crate::board::Board;
 use crate::body::BodyLimits;
+use crate::caches::Caches;
 use crate::circuits::Circuits;
 use crate::decisions::Decisions;
 use crate::doubles::Doubles;
@@ -26,6 +27,7 @@ use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use ledger::model::NodeId;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
@@ -54,6 +56,8 @@ pub struct Parts {
     pub circuits: Circuits,
     /// Answers under idempotency keys.
     pub answers: Answers,
+    /// The folder in which files of requests wait.
+    pub uploads: PathBuf,
     /// What is bought and sold.
     pub marketplace: Marketplace,
     /// Metrics, with one histogram for each of `scheduling.priority_levels`.
@@ -90,6 +94,8 @@ pub struct App {
     pub node: HeaderValue,
     pub admission: Admission,
     pub answers: Answers,
+    /// Who gets stored answers.
+    pub caches: Arc<Caches>,
     /// Keys, and who may call.
     pub identity: Identity,
     /// Where use is written down.
@@ -158,6 +164,7 @@ impl App {
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
             answers: parts.answers,
+            caches: Caches::new(parts.identity.clone(), parts.metrics.registry())?,
             responses: SealedConversations::new(parts.identity.clone(), firewall.clone()),
             responses_config: config.responses.clone(),
             tool_loops: config.tool_loops.clone(),
@@ -185,7 +192,7 @@ impl App {
             timed_priorities: TimedPriorities::default(),
             queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
             queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
-            bodies: BodyLimits::new(&config.http),
+            bodies: BodyLimits::new(&config.http, parts.uploads),
             firewall,
             traces: Traces::start(&config.traces).map_err(StartError::Client)?,
             refused: RefusedRequests::default(),

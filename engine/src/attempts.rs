@@ -136,6 +136,8 @@ pub struct Attempts {
     seals: Option<Seals>,
     /// The regions that it may not leave.
     bound: Option<Box<regions::Bound>>,
+    /// The one target that may serve it, whatever its pool has.
+    only: Option<Arc<Target>>,
     /// Its turn among the targets of the pool at hand.
     turn: Option<usize>,
     /// Targets of the pool at hand that were called, and those that cannot take this request.
@@ -160,6 +162,11 @@ impl Attempts {
     /// Begins with a pool.
     pub fn new(pool: &Pool) -> Self {
         Self { fallback: pool.fallback.clone().into_iter(), ..Self::default() }
+    }
+
+    /// Of a request that goes to this target or nowhere.
+    pub fn only(target: Arc<Target>) -> Self {
+        Self { only: Some(target), ..Self::default() }
     }
 
     /// When the request has to be over, counted from its first call.

@@ -1,11 +1,14 @@
 //! Reads a client's body: bounded in size, time and memory; a large one that came in one piece is not copied.
 
 mod machine;
+mod recording;
 mod rest;
 mod room;
+mod upload;
 
 pub use rest::WatchedBody;
 pub use room::BodyMemory;
+pub use upload::{Upload, collect_any};
 
 use crate::error::Error;
 use crate::request_context::RequestContext;
@@ -16,6 +19,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use room::{HeldMemory, SMALL_MAX};
+use std::path::PathBuf;
 use std::time::Duration;
 use store::config;
 use tokio::time::Instant;
@@ -32,12 +36,19 @@ pub struct BodyLimits {
     /// The longest silence.
     time_max: Duration,
     pub memory: BodyMemory,
+    /// The same for forms with files, which wait in this folder.
+    upload_bytes_max: usize,
+    disk: BodyMemory,
+    folder: PathBuf,
 }
 
 impl BodyLimits {
-    pub(crate) fn new(config: &config::Http) -> Self {
-        let memory = BodyMemory::new(config.max_bodies_mb);
+    pub(crate) fn new(config: &config::Http, folder: PathBuf) -> Self {
+        let (memory, disk) = (BodyMemory::new(config.max_bodies_mb), BodyMemory::new(config.max_uploads_mb));
         Self {
+            upload_bytes_max: config.max_upload_bytes.min(disk.largest()),
+            disk,
+            folder,
             // What never fits is refused for good, not for a while.
             bytes_max: config.max_body_bytes.min(memory.largest()),
             time_max: Duration::from_millis(config.body_read_timeout_ms),
@@ -60,14 +71,7 @@ pub async fn collect(
     if let Some(body) = context.body.take() {
         return Ok(body);
     }
-    let encoding = headers.get(CONTENT_ENCODING).filter(|value| !value.as_bytes().eq_ignore_ascii_case(b"identity"));
-    if let Some(encoding) = encoding {
-        let name = String::from_utf8_lossy(encoding.as_bytes());
-        return Err(Error::invalid(
-            "Content-Encoding",
-            format!("a body packed with `{name}` is not read: send it as it is"),
-        ));
-    }
+    refuse_packed(headers)?;
     let began_us = base::clock::boot_us();
     let limit = limits.bytes_max;
     let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
@@ -78,6 +82,18 @@ pub async fn collect(
     let bytes = read(body, stated, limits, key).await;
     context.outside_us += base::clock::boot_us().saturating_sub(began_us);
     bytes
+}
+
+fn refuse_packed(headers: &HeaderMap) -> Result<(), Error> {
+    let encoding = headers.get(CONTENT_ENCODING).filter(|value| !value.as_bytes().eq_ignore_ascii_case(b"identity"));
+    if let Some(encoding) = encoding {
+        let name = String::from_utf8_lossy(encoding.as_bytes());
+        return Err(Error::invalid(
+            "Content-Encoding",
+            format!("a body packed with `{name}` is not read: send it as it is"),
+        ));
+    }
+    Ok(())
 }
 
 async fn read(mut body: Body, stated: Option<usize>, limits: &BodyLimits, key: [u8; 16]) -> Result<Bytes, Error> {

@@ -81,6 +81,27 @@ pub fn event(error: &Error, family: Family, id: RequestId) -> String {
     as_event(&text(error, family, id), family)
 }
 
+/// An error as an event of a WebSocket.
+pub fn socket_event(error: &Error, id: RequestId) -> String {
+    let shape = shape(error);
+    let error = body(error, &shape, Family::Openai, id)["error"].take();
+    json!({"type": "error", "status": shape.status.as_u16(), "error": error}).to_string()
+}
+
+/// The same of a reply that refuses, with the headers that say when to come again.
+pub async fn as_socket_event(reply: Response<Body>) -> Value {
+    let (head, body) = reply.into_parts();
+    let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let status = if head.status.is_success() { StatusCode::BAD_GATEWAY } else { head.status }.as_u16();
+    let own = serde_json::from_slice::<Value>(&body).ok().and_then(|mut said| said.get_mut("error").map(Value::take));
+    let error = own.filter(Value::is_object).unwrap_or_else(|| {
+        refusal::body(&dialects::failure(Family::Openai, status, &body), Family::Openai, "")["error"].take()
+    });
+    let headers = head.headers.iter().filter(|(name, _)| *name != CONTENT_TYPE);
+    let headers: Value = headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))).collect();
+    json!({"type": "error", "status": status, "error": error, "headers": headers})
+}
+
 /// The text of an upstream's error in another dialect.
 pub fn failure_text(failure: &Failure, family: Family, id: RequestId) -> String {
     refusal::body(failure, family, &id.to_string()).to_string()
@@ -141,6 +162,11 @@ fn shape(error: &Error) -> Shape {
         Error::OutsideRegions { .. } => (StatusCode::FORBIDDEN, invalid, Some("region_not_allowed")),
         Error::RouteNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("route_not_allowed")),
         Error::UnknownModel { .. } => (StatusCode::NOT_FOUND, invalid, Some("model_not_found")),
+        Error::NoPrice { .. } => (StatusCode::BAD_REQUEST, invalid, Some("model_without_price")),
+        Error::NoSuchKind { .. } => (StatusCode::BAD_REQUEST, invalid, Some("kind_not_supported")),
+        Error::NotScreened => (StatusCode::BAD_REQUEST, invalid, Some("firewall_blocked")),
+        // OpenAI's, at which Codex connects anew. Source: `codex-api/src/endpoint/responses_websocket.rs`.
+        Error::SocketEnds => (StatusCode::BAD_REQUEST, invalid, Some("websocket_connection_limit_reached")),
         Error::UnknownPrevious { .. } => (StatusCode::BAD_REQUEST, invalid, Some("previous_response_not_found")),
         Error::UnknownResponse { .. } => (StatusCode::NOT_FOUND, invalid, Some("not_found")),
         Error::Rule { code, .. } => (StatusCode::BAD_REQUEST, invalid, Some(*code)),
@@ -166,6 +192,7 @@ fn shape(error: &Error) -> Shape {
         | Error::ResponsesUnavailable
         | Error::RulesUnavailable
         | Error::JournalUnavailable
+        | Error::UploadUnwritten
         | Error::NoRoom
         | Error::Draining => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
         Error::UpstreamBusy { .. } => (StatusCode::TOO_MANY_REQUESTS, "requests", Some("rate_limit_exceeded")),
@@ -193,7 +220,10 @@ fn shape(error: &Error) -> Shape {
         Error::ContextLength { .. } => Some("messages".into()),
         Error::UnknownPrevious { .. } => Some("previous_response_id".into()),
         Error::KeyReused | Error::OutcomeUnknown => Some("Idempotency-Key".into()),
-        Error::UnknownModel { .. } | Error::ModelNotAllowed { .. } => Some("model".into()),
+        Error::UnknownModel { .. }
+        | Error::ModelNotAllowed { .. }
+        | Error::NoPrice { .. }
+        | Error::NoSuchKind { .. } => Some("model".into()),
         _ => None,
     };
     let is_final = kind == "insufficient_quota";

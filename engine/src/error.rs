@@ -75,6 +75,40 @@ pub enum Error {
         /// The model that was asked for.
         model: String,
     },
+    /// A budget holds, and nobody has said what this costs.
+    #[error(
+        "the model `{}` has no price for {kind}, so that a budget cannot count it: whoever runs the gateway sets one with `gateway price set {} {options}`, or with `--free` if it costs nothing",
+        short(model),
+        store::written::word(&short(model))
+    )]
+    NoPrice {
+        /// The model that was asked for.
+        model: String,
+        /// The kind of call.
+        kind: &'static str,
+        /// What sets such a price.
+        options: &'static str,
+    },
+    /// No target of the model has this kind of call.
+    #[error(
+        "the provider of the model `{}` has no {kind}: ask a model at a server that speaks as OpenAI does",
+        short(model)
+    )]
+    NoSuchKind {
+        /// The model that was asked for.
+        model: String,
+        /// The kind of call.
+        kind: &'static str,
+    },
+    /// A filter outside is to look at answers, and cannot at those of a conversation by voice.
+    #[error("firewall_blocked: a filter outside has to look at your answers, and cannot at a conversation by voice")]
+    NotScreened,
+    /// A WebSocket ends between two answers: its node stops, or it is an hour old.
+    #[error("this connection ends: open a new one, and send the request there")]
+    SocketEnds,
+    /// The files of a form cannot be put on the disk.
+    #[error("this node cannot take files at the moment: its disk is full or broken")]
+    UploadUnwritten,
     /// The response that a request goes on from is not kept, or not whole.
     #[error("previous response with id '{}' not found", short(id))]
     UnknownPrevious {
@@ -265,6 +299,7 @@ impl Error {
             | Self::KeysUndecided
             | Self::ResponsesUnavailable
             | Self::JournalUnavailable
+            | Self::UploadUnwritten
             | Self::NoRoom
             | Self::TakenBack
             | Self::Draining => Some(Duration::from_secs(1)),

@@ -8,6 +8,7 @@ pub mod app;
 pub mod attempts;
 pub mod board;
 pub mod body;
+pub mod caches;
 pub mod circuits;
 pub mod cloud;
 pub mod cores;

@@ -68,6 +68,10 @@ pub struct RequestContext {
     pub changed: Vec<&'static str>,
     /// What the firewall found in the request.
     pub findings: Findings,
+    /// The version of its rules when the request came.
+    pub firewall_version: u64,
+    /// What the answer cache did, where the caller has one.
+    pub cache: Option<&'static str>,
     /// How often the last tool call repeats, where that is worth a warning.
     pub tool_loop: Option<u32>,
     /// Time spent on the client's body and on the upstream, which is not ours.
@@ -110,6 +114,8 @@ impl RequestContext {
             without_counterpart: Vec::new(),
             changed: Vec::new(),
             findings: Findings::default(),
+            firewall_version: 0,
+            cache: None,
             tool_loop: None,
             outside_us: 0,
             was_sent: false,

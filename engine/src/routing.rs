@@ -31,6 +31,8 @@ use counted_prompts::CountedPrompts;
 use credential::{Credentials, Form};
 use dialects::Wire;
 use dialects::chat::Caching;
+use dialects::cloud::Cloud;
+use dialects::kinds::{Kind, Sent};
 use dialects::models::{self, Profile};
 use dialects::own::Own;
 pub use faults::{CallFailure, Cause, Faults};
@@ -43,6 +45,7 @@ use reqwest::Url;
 pub use responsiveness::{PendingAnswer, Responsiveness, Trial};
 use retry_budget::RetryBudget;
 use rotation::Rotation;
+use sha2::{Digest, Sha256};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use sticky_targets::StickyTargets;
@@ -85,6 +88,8 @@ pub struct Pool {
     /// Whether a stream may take longer, as long as events come.
     pub streams_last: bool,
     pub limits: ledger::model::PoolLimits,
+    /// Of its configuration, without secrets.
+    pub fingerprint: [u8; 32],
 }
 
 /// One upstream of a pool.
@@ -221,6 +226,7 @@ impl Pool {
             request_max: pool.request_max(),
             streams_last: pool.max_request_ms == 0,
             limits: pool.limits(),
+            fingerprint: Sha256::digest(format!("{label} {pool:?}")).into(),
         })
     }
 
@@ -315,6 +321,29 @@ impl Target {
             (Dialect::Openai, Api::Both) if wire == Wire::Responses => Some(Wire::Responses),
             (dialect, _) => dialect.family().vendor().takes(wire),
         }
+    }
+
+    /// Where it takes a call of a kind for one of its models, behind its base URL; none where it has no such thing.
+    pub fn path_of(&self, kind: &Kind, model: &str) -> Option<String> {
+        let Place::Http { base, .. } = &self.place else { return None };
+        if self.dialect != Dialect::Openai || self.cloud.as_ref().is_some_and(|cloud| cloud.api != Cloud::Azure) {
+            return None;
+        }
+        let up = if kind.is_beside_version && base.path().trim_end_matches('/').ends_with("/v1") { "/.." } else { "" };
+        Some(match kind.sent {
+            Sent::Socket => {
+                let model = percent_encoding::utf8_percent_encode(model, percent_encoding::NON_ALPHANUMERIC);
+                format!("{}?model={model}", kind.path)
+            }
+            Sent::Json | Sent::Form => format!("{up}{}", kind.path),
+        })
+    }
+
+    /// What stands for the answer cache where a call has a target.
+    pub(crate) fn of_cache() -> Self {
+        let target =
+            config::Target { name: "answer-cache".to_owned(), dialect: Dialect::Loopback, ..config::Target::default() };
+        Self::new(&target.name, &target, true, None).expect("a target in this process has neither address nor key")
     }
 
     /// What one of its models takes of a request that came in one form and is to go out in another. OpenAI serves some models better

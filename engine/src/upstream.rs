@@ -11,12 +11,15 @@ mod loopback;
 mod masked;
 mod model_trial;
 mod refusals;
+mod socket;
 mod to_cloud;
 mod trial;
 
+pub use gated::Payload;
 pub use headers::{HeldBack, for_target, id_at_provider, kept, passed_back};
 pub use model_trial::ModelTrial;
 pub use refusals::WithoutCredit;
+pub use socket::{ProviderSocket, take_socket};
 pub use to_cloud::OfCloud;
 pub use trial::KeyTrial;
 
@@ -26,7 +29,6 @@ use crate::gate::Gate;
 use crate::routing::credential::{Credential, PreviousCredential};
 use crate::routing::{CallFailure, Cause, Place, Pool, Target, pace};
 use bytes::Bytes;
-use dialects::Pieces;
 use gated::GatedBody;
 use http::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
 use http::{Method, Response, StatusCode};
@@ -82,7 +84,7 @@ impl Client {
         target: &Target,
         path: &str,
         headers: HeaderMap,
-        body: Pieces,
+        body: Payload,
         gate: Gate,
         deadline: Instant,
     ) -> Result<Answer, Error> {
@@ -95,7 +97,7 @@ impl Client {
             let request = to_cloud::CloudRequest { target, cloud, base, path, headers, body };
             return Box::pin(self.send_to_cloud(request, gate, deadline)).await;
         }
-        let request = |credential: Option<&Credential>, headers: HeaderMap, body: Pieces, gate: Gate| {
+        let request = |credential: Option<&Credential>, headers: HeaderMap, body: Payload, gate: Gate| {
             let mut request = http::Request::new(GatedBody::new(body, gate));
             *request.method_mut() = Method::POST;
             *request.headers_mut() = headers;

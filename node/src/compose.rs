@@ -147,6 +147,7 @@ impl Node {
             board: capacity.clone(),
             circuits: capacity.circuits(&api.circuit),
             answers: capacity.answers(data.path().join("answers"), &api.idempotency),
+            uploads: data.path().to_owned(),
             prices: prices.clone(),
             metrics: Arc::new(metrics),
             doubles,
@@ -154,6 +155,7 @@ impl Node {
         };
         let app = App::new(&api, parts)?;
         tokio::spawn(app.clone().renew_tokens());
+        app.caches.read().await;
         let admin_key = revealed("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);
         let admin = Admin::start(key, &api, app.clone(), capacity, prices, data.path()).await;

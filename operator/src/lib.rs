@@ -2,6 +2,7 @@
 
 mod activity;
 mod admin;
+mod caches;
 mod capacity;
 mod circuits;
 mod cloud_findings;

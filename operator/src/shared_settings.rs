@@ -1,6 +1,7 @@
 //! What nodes hold in common beside the log, which must not have it: keys of targets, and the rules of the firewall.
 
 use crate::activity;
+use crate::caches;
 use crate::capacity::Capacity;
 use crate::cluster_use::ClusterUse;
 use crate::databases;
@@ -104,6 +105,9 @@ impl raft::Settings for SharedSettings {
         if let Some(name) = peers::asked(&message, file_differences::ASKED) {
             let answer = file_differences::answer(&self.app, name);
             return Box::pin(async move { Ok(answer) });
+        }
+        if let Some(name) = peers::asked(&message, caches::ASKED).map(str::to_owned) {
+            return Box::pin(async move { Ok(caches::answer(&self.app, &name).await) });
         }
         if let Some(name) = peers::asked(&message, databases::ASKED).map(str::to_owned) {
             return Box::pin(async move { Ok(databases::answer(&self.app, &name).await) });

@@ -197,6 +197,10 @@ pub struct Http {
     pub max_connections: usize,
     /// The largest request body; larger ones are 413.
     pub max_body_bytes: usize,
+    /// The largest form with files, which waits on the disk; larger ones are 413.
+    pub max_upload_bytes: usize,
+    /// What all such forms together may take of the disk.
+    pub max_uploads_mb: u64,
     /// What the bodies of all requests that wait or run may take of memory; 0: a part of what the node may use.
     pub max_bodies_mb: u64,
     /// The request line and all headers together; larger ones are 431.
@@ -223,6 +227,8 @@ impl Default for Http {
             trusted_proxies: Vec::new(),
             max_connections: 20_000,
             max_body_bytes: 64 << 20,
+            max_upload_bytes: 512 << 20,
+            max_uploads_mb: 4_096,
             max_bodies_mb: 0,
             max_header_bytes: 32 << 10,
             max_headers: 100,

@@ -2,6 +2,7 @@
 //! `cache_read_input_token_cost_above_200k_tokens_batches`. <https://github.com/BerriAI/litellm>, `model_prices_and_context_window.json`.
 
 mod decimal;
+mod kinds;
 mod selection;
 
 pub use selection::{Selection, ServedModel};
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The file's name, for those who have another.
 const NAME: &str = "model_prices_and_context_window.json";
-/// What the gateway serves; models for anything else are left out.
+/// Models that are priced by tokens of text. Those of `kinds.rs` are read, too, and all others left out.
 const MODES: [&str; 4] = ["chat", "completion", "responses", "embedding"];
 /// From dollars for a token to nano-USD for a thousand.
 const PER_1K: i32 = 12;
@@ -84,8 +85,9 @@ impl<'a> Catalogue<'a> {
         if let Some(model) = text(&fields, "alias_of").and_then(|other| self.models.get(&other)) {
             fields = inner(model).unwrap_or_default();
         }
-        if text(&fields, "mode").is_some_and(|mode| !MODES.contains(&mode.as_str())) {
-            return Ok(None);
+        if let Some(mode) = text(&fields, "mode").filter(|mode| !MODES.contains(&mode.as_str())) {
+            let price = kinds::price(&mode, &fields).map_err(|problem| format!("`{name}`: {problem}"))?;
+            return Ok(price.map(|price| Entry { price, unknown: BTreeSet::new() }));
         }
         let mut entry = read(&fields).map_err(|problem| format!("`{name}`: {problem}"))?;
         if let Some(entry) = &mut entry {

@@ -4,7 +4,8 @@ mod rate;
 #[cfg(test)]
 mod tests;
 
-use dialects::chat::Usage;
+use dialects::chat::{Units, Usage};
+use dialects::kinds::{Gives, Kind, REALTIME, Unit};
 use ledger::model::Spend;
 pub use rate::{Rate, ServiceClass};
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,27 @@ pub struct Price {
     /// A session in which the vendor runs code, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub code_run_nano_usd: Option<u64>,
+    /// A thousand tokens of sound or pictures that it reads, in nano-USD; without it they cost what text does.
+    #[serde(skip_serializing_if = "is_default")]
+    pub media_input_nano_usd_per_1k: Option<u64>,
+    /// A thousand such tokens that it writes, in nano-USD.
+    #[serde(skip_serializing_if = "is_default")]
+    pub media_output_nano_usd_per_1k: Option<u64>,
+    /// A picture that it makes, in nano-USD.
+    #[serde(skip_serializing_if = "is_default")]
+    pub image_nano_usd: Option<u64>,
+    /// A minute that it hears, in nano-USD; charged by the millisecond.
+    #[serde(skip_serializing_if = "is_default")]
+    pub minute_nano_usd: Option<u64>,
+    /// A thousand characters that it speaks, in nano-USD.
+    #[serde(skip_serializing_if = "is_default")]
+    pub characters_nano_usd_per_1k: Option<u64>,
+    /// A page that it reads, in nano-USD.
+    #[serde(skip_serializing_if = "is_default")]
+    pub page_nano_usd: Option<u64>,
+    /// A request to rank, score, classify or moderate, or a search that its provider makes of one, in nano-USD.
+    #[serde(skip_serializing_if = "is_default")]
+    pub request_nano_usd: Option<u64>,
     /// It costs nothing, on purpose.
     #[serde(skip_serializing_if = "is_default")]
     pub free: bool,
@@ -82,6 +104,13 @@ impl Price {
             web_search_nano_usd: Some(0),
             file_search_nano_usd: Some(0),
             code_run_nano_usd: Some(0),
+            media_input_nano_usd_per_1k: Some(0),
+            media_output_nano_usd_per_1k: Some(0),
+            image_nano_usd: Some(0),
+            minute_nano_usd: Some(0),
+            characters_nano_usd_per_1k: Some(0),
+            page_nano_usd: Some(0),
+            request_nano_usd: Some(0),
             free: true,
             rates: Arc::new([Rate::default()]),
             ..Self::default()
@@ -98,6 +127,59 @@ impl Price {
         self.standard().is_priced()
             || self.rates.iter().any(Rate::is_priced)
             || fees.into_iter().flatten().any(|fee| fee > 0)
+            || self.of_kinds().into_iter().any(|(_, price)| price.is_some_and(|price| price > 0))
+    }
+
+    /// What only kinds of calls have, by the names of its fields.
+    pub fn of_kinds(&self) -> [(&'static str, Option<u64>); 7] {
+        [
+            ("media_input_nano_usd_per_1k", self.media_input_nano_usd_per_1k),
+            ("media_output_nano_usd_per_1k", self.media_output_nano_usd_per_1k),
+            ("image_nano_usd", self.image_nano_usd),
+            ("minute_nano_usd", self.minute_nano_usd),
+            ("characters_nano_usd_per_1k", self.characters_nano_usd_per_1k),
+            ("page_nano_usd", self.page_nano_usd),
+            ("request_nano_usd", self.request_nano_usd),
+        ]
+    }
+
+    /// Whether tokens cost anything.
+    pub fn goes_by_tokens(&self) -> bool {
+        let of_media = [self.media_input_nano_usd_per_1k, self.media_output_nano_usd_per_1k];
+        self.standard().is_priced() || of_media.into_iter().flatten().any(|price| price > 0)
+    }
+
+    /// Whether it names what one of this unit costs.
+    pub fn goes_by(&self, unit: Unit) -> bool {
+        match unit {
+            Unit::Token => self.goes_by_tokens(),
+            Unit::Image => self.image_nano_usd.is_some(),
+            Unit::Second => self.minute_nano_usd.is_some(),
+            Unit::Character => self.characters_nano_usd_per_1k.is_some(),
+            Unit::Page => self.page_nano_usd.is_some(),
+            Unit::Request => self.request_nano_usd.is_some(),
+        }
+    }
+
+    /// Whether it says what a call of this kind costs. Nobody tells the tokens of pages, and a voice costs many times what text does.
+    pub fn covers(&self, kind: &Kind) -> bool {
+        let has_voice = self.media_input_nano_usd_per_1k.is_some() && self.media_output_nano_usd_per_1k.is_some();
+        match kind.unit {
+            _ if self.free || kind.gives == Gives::Lookup => true,
+            _ if *kind == REALTIME => has_voice,
+            Unit::Page => self.goes_by(Unit::Page),
+            unit => self.goes_by(unit) || self.goes_by_tokens(),
+        }
+    }
+
+    /// The price with every token at the dearer of text and sound, for what may turn out to be either.
+    #[must_use]
+    pub fn at_dearest_medium(&self) -> Self {
+        Self {
+            input_nano_usd_per_1k: self.input_nano_usd_per_1k.max(self.media_input_nano_usd_per_1k.unwrap_or(0)),
+            output_nano_usd_per_1k: self.output_nano_usd_per_1k.max(self.media_output_nano_usd_per_1k.unwrap_or(0)),
+            ..self.clone()
+        }
     }
 
     /// Whether somebody has said that it costs nothing.
@@ -122,7 +204,9 @@ impl Price {
         if self.free {
             return Spend { tokens, ..Spend::default() };
         }
-        let cost_as = |class| self.rate(class, usage.prompt).0.cost(&usage, usual_write_percent);
+        let (text, of_media) = self.media_apart(usage);
+        let cost_as =
+            |class| self.rate(class, usage.prompt).0.cost(&text, usual_write_percent).saturating_add(of_media);
         let percent = self.region_percent.filter(|_| usage.in_region).unwrap_or(100);
         let of_tokens = match ServiceClass::of(usage.billed_as) {
             Some(class) => cost_as(class),
@@ -134,7 +218,37 @@ impl Price {
             let fee = u128::from(calls) * u128::from(fee.unwrap_or(0));
             cost.saturating_add(fee.saturating_mul(PARTS))
         });
+        let cost = cost.saturating_add(self.of_units(usage.units));
+        let cost = usage.repeated_at_percent.map_or(cost, |percent| cost.saturating_mul(u128::from(percent)) / 100);
         Spend { tokens, cost_nano_usd: rounded_up(cost), ..Spend::default() }
+    }
+
+    /// A usage without the tokens of sound and pictures that have a price of their own, and what these cost, as a [`Rate`] counts.
+    fn media_apart(&self, usage: Usage) -> (Usage, u128) {
+        let priced = |tokens: u64, price: Option<u64>| price.map_or((0, 0), |price| (tokens, u128::from(price)));
+        let fresh = usage.prompt.saturating_sub(usage.cached);
+        let (read, read_at) = priced(usage.media_prompt.min(fresh), self.media_input_nano_usd_per_1k);
+        let (written, written_at) =
+            priced(usage.media_completion.min(usage.completion), self.media_output_nano_usd_per_1k);
+        let cost = (u128::from(read) * read_at).saturating_add(u128::from(written) * written_at);
+        (
+            Usage { prompt: usage.prompt - read, completion: usage.completion - written, ..usage },
+            cost.saturating_mul(100),
+        )
+    }
+
+    /// What is billed beside tokens, in [`PARTS`].
+    fn of_units(&self, units: Units) -> u128 {
+        let all = [
+            (units.images, self.image_nano_usd, 1),
+            (units.milliseconds, self.minute_nano_usd, 60_000),
+            (units.characters, self.characters_nano_usd_per_1k, 1_000),
+            (units.pages, self.page_nano_usd, 1),
+            (units.requests, self.request_nano_usd, 1),
+        ];
+        all.into_iter()
+            .map(|(count, price, per)| u128::from(count) * u128::from(price.unwrap_or(0)) * PARTS / per)
+            .sum()
     }
 
     /// The most that a request with so many tokens read and written can cost, in nano-USD, whatever its answer says: in the dearest class, which

@@ -225,7 +225,10 @@ async fn each_vendors_usage_is_booked_as_a_bill_made_by_hand() {
     assert_eq!((&sum["of"], &sum["calls"], &sum["incomplete"]), (&json!(""), &json!(calls), &json!(incomplete)));
     let rows = gateway(&app.gateway, &["usage", "export"]).await;
     let head = said(&rows).lines().next().unwrap().to_owned();
-    assert!(head.ends_with(",queue_wait_us,session_id,incomplete,findings,tag,provider_request_id"), "{head}");
+    assert!(
+        head.ends_with(",queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units"),
+        "{head}"
+    );
 }
 
 /// The day at so many hours before Greenwich.

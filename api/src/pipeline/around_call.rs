@@ -87,7 +87,7 @@ pub(super) async fn await_first_words(
     // Its client gets pings meanwhile, unless it wants an array (`early.rs`).
     let silence_max = if terms.meta.is_array { app.client.ping_after } else { app.client.idle_max };
     let until = begins_by.min(Instant::now() + silence_max);
-    let first = relay::listen(&app.client, terms.upstream, answer.body_mut(), until).await;
+    let first = relay::listen(&app.client, (terms.upstream, terms.kind.is_some()), answer.body_mut(), until).await;
     let http_status = answer.status().as_u16();
     let broken = |ending, response, ended| {
         let failed = FinalFailure { response, ended: Some(ended) };
@@ -121,7 +121,10 @@ pub(super) async fn await_whole(app: &App, answer: &mut Answer, terms: &Terms, c
         Ok(whole) => whole,
         Err(error) => return Some(BrokenCall::without_answer(error, Passed::Yes)),
     };
-    let Some(FailedAnswer { failure, usage }) = dialects::failed_answer(terms.client, terms.upstream, &whole) else {
+    // Of a kind only an error is no answer, as of embeddings.
+    let (client, upstream) =
+        terms.kind.map_or((terms.client, terms.upstream), |_| (Wire::Embeddings, Wire::Embeddings));
+    let Some(FailedAnswer { failure, usage }) = dialects::failed_answer(client, upstream, &whole) else {
         *answer.body_mut() = whole.into();
         return None;
     };
@@ -155,15 +158,19 @@ pub(super) fn call_terms(
         streamed: head.stream,
         prompt_tokens: fit.prompt_tokens,
         used_max: fit.cap.map_or(UNCAPPED_MAX, of_choices),
-        price: of_target.unwrap_or(&fit.price).clone(),
+        price: of_target.or(fit.of_kind.as_ref().map(|of| &of.price)).unwrap_or(&fit.price).clone(),
+        kind: read.asked.kind,
+        measure: fit.of_kind.as_ref().filter(|of| of.measure.kind.cap.is_none()).map(|of| Box::new(of.measure)),
+        used: None,
         in_region: has_surcharge && target.location.is_regional(&target.model_named(&fit.found.model)),
         cache_write_percent,
-        cached_percent: app.admission.waits_for_providers().then_some(chosen.target.cached_percent),
+        cached_percent: (app.admission.waits_for_providers() && !read.is_cached())
+            .then_some(chosen.target.cached_percent),
         worst_nano_usd: read.session.as_ref().map(|_| fit.spend.cost_nano_usd),
         learns: fit.learns(head.choices),
         trial: chosen.trial.clone(),
         findings: is_screened.then(|| Box::new(findings())),
-        trace: context.trace.as_ref().map(|request| CallTrace::begin(request, read.asked.wire.operation())),
+        trace: context.trace.as_ref().map(|request| CallTrace::begin(request, read.asked.operation())),
         deal: context.deal.clone(),
         decision: None,
     }
@@ -202,6 +209,9 @@ pub(super) fn terms(
         lasts: None,
         first: Vec::new(),
         screening: read.screening.clone(),
+        kind: read.asked.kind,
+        cache: None,
+        on_line: None,
     }
 }
 

@@ -4,10 +4,11 @@ use super::around_call::{BrokenCall, await_first_words, await_whole, begins_by, 
 use super::verdict::{CallFacts, Came, Verdict, verdict};
 use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided, market};
 use crate::outgoing::Outgoing;
-use crate::relay::{self, Terms};
+use crate::relay::{self, CacheStep, Line, OnLine, Terms};
 use crate::settlement::{Call, Ending};
-use dialects::UpstreamBody;
 use dialects::chat::Usage;
+use dialects::kinds;
+use dialects::{Pieces, UpstreamBody};
 use engine::admission::Admitted;
 use engine::app::App;
 use engine::attempts::{ChosenTarget, FinalFailure, Repeat};
@@ -18,7 +19,11 @@ use engine::marketplace::Purchase;
 use engine::metrics::RequestEnd;
 use engine::request_context::RequestContext;
 use engine::traces::TRACEPARENT;
-use engine::upstream::{self, Answer};
+use engine::upstream::{self, Answer, Payload};
+use http::HeaderMap;
+use http::header::CONTENT_TYPE;
+use std::sync::Arc;
+use tokio::time::Instant;
 
 /// A call, and what came back of it.
 struct Sent {
@@ -31,7 +36,8 @@ struct Sent {
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<Turn, Error> {
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
     let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(Turn::Again(read)) };
-    let Sent { mut call, terms, outcome } = send(app, &mut read, &chosen, (admitted, probe), outgoing, context).await?;
+    let Sent { mut call, mut terms, outcome } =
+        send(app, &mut read, &chosen, (admitted, probe), outgoing, context).await?;
     read.attempts.calls = read.attempts.calls.saturating_add(1);
     let facts = facts(&read, &chosen, &call, &outcome);
     let verdict = verdict(&facts);
@@ -39,6 +45,8 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
     let failed = match outcome {
         Ok(answer) if verdict == Verdict::Deliver => {
             read.attempts.answered(&read.fit.found.pool, &chosen);
+            terms.cache = cache_step(&mut read, &chosen);
+            terms.on_line = is_on_socket(&read).then(|| on_line(&read, &chosen));
             return Ok(Turn::Answered(Box::new(RunningCall { call, answer, terms })));
         }
         Ok(answer) => {
@@ -82,8 +90,40 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
     Ok(Turn::Again(read))
 }
 
+/// What the cache does with an answer. It keeps none of a fallback or of a supplier, which are not what its name stands for.
+fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<CacheStep>> {
+    let (mut step, fit) = (read.cache.take()?, &read.fit);
+    if let CacheStep::Miss(keeper) = &mut *step {
+        if !Arc::ptr_eq(&keeper.pool, &fit.found.pool) || chosen.target.supplier.is_some() {
+            return None;
+        }
+        keeper.is_shortened = fit.cap.is_some() && fit.cap != read.asked.head.output_max;
+    }
+    Some(step)
+}
+
+fn is_on_socket(read: &ReadRequest) -> bool {
+    read.asked.kind.is_some_and(|kind| kind.sent == kinds::Sent::Socket)
+}
+
+fn on_line(read: &ReadRequest, chosen: &ChosenTarget) -> Box<OnLine> {
+    let (fit, target) = (&read.fit, chosen.target.clone());
+    let attached = kinds::Attached { tokens: fit.prompt_tokens, ..kinds::Attached::default() };
+    let line = Line { found: fit.found.clone(), model: fit.model.clone(), target, attached };
+    Box::new(OnLine {
+        line,
+        body: read.body.clone(),
+        cap: fit.cap,
+        output_max: fit.output_max_at_worst().max(fit.cap.unwrap_or(0)),
+    })
+}
+
 /// Writes the request for its target, and asks the target's circuit; nothing when it is of no use to this request.
 async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<(Outgoing, Option<Probe>)> {
+    if let Some(CacheStep::Hit { cache_write_percent, .. }) = read.cache.as_deref() {
+        let (wire, written, cache_write_percent) = (read.asked.wire, UpstreamBody::default(), *cache_write_percent);
+        return Some((Outgoing { wire, path: String::new(), written, cache_write_percent }, None));
+    }
     let request_max = read.fit.found.pool.request_max;
     if chosen.target.cloud.is_some()
         && let Err(error) = Box::pin(app.client.await_token(&chosen.target)).await
@@ -155,15 +195,22 @@ async fn send(
     }
     let began_us = base::clock::boot_us();
     let begins_by = begins_by(app, read, chosen, &call, terms.deadline);
-    let mut outcome = app.client.send(target, &path, headers, body, call.gate(), begins_by).await;
+    let is_here = read.is_cached() || read.line.is_some();
+    let mut outcome = match (is_here, read.asked.kind) {
+        // The answer is at hand, or is asked for by whoever holds the socket.
+        (true, _) => call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable),
+        (false, None) => app.client.send(target, &path, headers, body.into(), call.gate(), begins_by).await,
+        (false, Some(_)) => Box::pin(send_kind(app, (read, chosen), (&path, headers, body), &call, begins_by)).await,
+    };
     let mut broken = None;
-    if let Ok(answer) = &mut outcome {
+    if let Some(answer) = outcome.as_mut().ok().filter(|_| !is_here) {
         context.id_at_provider = upstream::id_at_provider(answer.headers()).cloned();
         // Builds before the third release do not read a journal with it.
         let noted = context.id_at_provider.as_ref().filter(|_| app.admission.has_release(3));
         call.has_answer(noted.and_then(|id| id.to_str().ok()));
         app.metrics.upstream_began(&target.name, base::clock::boot_us().saturating_sub(began_us));
-        if !relay::is_stream(answer) && answer.status().is_success() {
+        let is_whole = !relay::is_stream(answer) && !relay::is_sound(&terms, answer.headers()) && !is_on_socket(read);
+        if is_whole && answer.status().is_success() {
             broken = Box::pin(await_whole(app, answer, &terms, &call)).await;
         } else if relay::is_stream(answer) && read.attempts.has_others(pool, &app.routing_policy) {
             broken = Box::pin(await_first_words(app, answer, &mut terms, begins_by)).await;
@@ -177,6 +224,27 @@ async fn send(
         Err(error) => Err(BrokenCall::without_answer(error, call.passed())),
     };
     Ok(Sent { call, terms, outcome })
+}
+
+/// Sends a call of a kind: as JSON, as a form with its files, or as the wish for a WebSocket.
+async fn send_kind(
+    app: &App,
+    (read, chosen): (&ReadRequest, &ChosenTarget),
+    (path, mut headers, body): (&str, HeaderMap, Pieces),
+    call: &Call,
+    until: Instant,
+) -> Result<Answer, Error> {
+    if is_on_socket(read) {
+        return app.client.open_socket((&chosen.target, path), headers, call.gate(), until).await;
+    }
+    let payload = match &read.upload {
+        Some(upload) => {
+            headers.insert(CONTENT_TYPE, upload.content_type());
+            Payload { pieces: upload.fields(&body.joined()).into(), upload: Some(upload.clone()) }
+        }
+        None => body.into(),
+    };
+    app.client.send(&chosen.target, path, headers, payload, call.gate(), until).await
 }
 
 fn log_refused_key(read: &ReadRequest, chosen: &ChosenTarget) {

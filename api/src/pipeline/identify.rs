@@ -17,13 +17,14 @@ pub(super) async fn identify(
     request: Box<Request<Body>>,
     context: &mut RequestContext,
 ) -> Result<Box<IdentifiedRequest>, Error> {
-    let (head, body) = request.into_parts();
-    let (client, group) = (context.arrival.client, RouteGroup::of(route.wire));
+    let (mut head, body) = request.into_parts();
+    let (client, group) = (context.arrival.client, RouteGroup::of(&route));
     let caller = match &context.caller {
         // A request with an idempotency key was asked already.
         Some(caller) => caller.clone(),
         None => credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?,
     };
     context.caller = Some(caller.clone());
-    Ok(Box::new(IdentifiedRequest { route, caller, headers: head.headers, body }))
+    let (upload, line) = (head.extensions.remove(), head.extensions.remove());
+    Ok(Box::new(IdentifiedRequest { route, caller, headers: head.headers, body, upload, line }))
 }

@@ -1,8 +1,9 @@
 //! The second step: what is asked, of which pool, and how much it may cost.
 
-use super::{IdentifiedRequest, ReadRequest, person};
+use super::{IdentifiedRequest, ReadRequest, attached, cache, person};
 use crate::fit::estimate_cost;
 use crate::outgoing::PreparedRequest;
+use crate::relay::Line;
 use crate::{request_rules, responses};
 use dialects::Wire;
 use dialects::conversation::Conversation;
@@ -25,8 +26,9 @@ pub(super) async fn read(
     identified: Box<IdentifiedRequest>,
     context: &mut RequestContext,
 ) -> Result<Box<ReadRequest>, Error> {
-    let IdentifiedRequest { route, mut caller, mut headers, body } = *identified;
-    let mut body = body::collect(&app.bodies, &headers, body, context).await?;
+    let IdentifiedRequest { route, mut caller, mut headers, body, upload, line } = *identified;
+    let (mut body, files) = body::collect_any(&app.bodies, (&route, &headers), body, context).await?;
+    let upload = upload.or(files);
     if caller.people_by().is_some() {
         Box::pin(person::take_out(app, &mut caller, &mut headers, &mut body, context)).await?;
     }
@@ -58,7 +60,8 @@ pub(super) async fn read(
     let by_time = app.timed_priorities.of(&caller).filter(|_| caller.pass.is_none());
     let priority = priority::choose(&caller, by_time, &headers, head.service, app.priorities)?;
     let max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
-    let found = match find(app, &caller, &head.model) {
+    // A conversation by voice stays where it was opened, as long as its key may ask that model.
+    let found = match line.as_ref().map_or_else(|| find(app, &caller, &head.model), |line| on_line(&caller, line)) {
         // The group may have it since a moment ago.
         Err(Error::UnknownModel { .. }) => {
             app.catch_up_models().await;
@@ -67,14 +70,25 @@ pub(super) async fn read(
         found => found?,
     };
     context.pool = Some(found.pool.label.clone());
+    let said = (caller.pass.is_none() && app.caches.may_have(&caller)).then(|| body.clone());
+    if said.is_some() {
+        context.firewall_version = app.firewall.now().document.as_ref().map_or(0, |document| document.number);
+    }
     let (asked, body, screening) =
         request_rules::screened(app, &route, (&caller, found.pool.tokenizer), asked, body, context).await?;
     let (head, wire) = (&asked.head, asked.wire);
-    context.trace.iter().for_each(|trace| trace.asked(wire, &body, screening.is_some()));
+    context
+        .trace
+        .iter()
+        .filter(|_| asked.kind.is_none())
+        .for_each(|trace| trace.asked(wire, &body, screening.is_some()));
     // A buyer gets what it bought, and not what stands behind that: it may be a vendor's.
     let mut attempts = if caller.pass.is_none() { Attempts::new(&found.pool) } else { Attempts::default() };
+    if let Some(line) = &line {
+        attempts = Attempts::only(line.target.clone());
+    }
     attempts.streamed = head.stream;
-    if found.pool.targets.len() > 1 || found.pool.accounts.is_some() {
+    if asked.kind.is_none() && (found.pool.targets.len() > 1 || found.pool.accounts.is_some()) {
         let asked = asked.clone();
         attempts.conversation = off_reactor(&body, move |body| Conversation::of(&asked, body)).await?;
     }
@@ -86,13 +100,14 @@ pub(super) async fn read(
         None => None,
     };
     let of = (&*caller, session.as_deref());
-    let fit = estimate_cost(app, of, &asked, &body, found, head.model.as_str().into()).await?;
+    let attached = attached(upload.as_deref(), line.as_deref());
+    let fit = estimate_cost(app, of, &asked, (&body, attached), found, head.model.as_str().into()).await?;
     context.pool = Some(fit.found.pool.label.clone());
-    let headers = upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
-    Ok(Box::new(ReadRequest {
+    let kept = upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
+    let mut read = Box::new(ReadRequest {
         caller,
         session,
-        headers,
+        headers: kept,
         body,
         asked,
         conversation,
@@ -104,7 +119,19 @@ pub(super) async fn read(
         attempts,
         ahead: PreparedRequest::default(),
         screening,
-    }))
+        upload,
+        line,
+        cache: None,
+    });
+    if let Some(said) = said {
+        Box::pin(cache::look(app, &mut read, (&headers, &said), context)).await;
+    }
+    Ok(read)
+}
+
+fn on_line(caller: &Caller, line: &Line) -> Result<ResolvedModel, Error> {
+    let is_allowed = caller.models.allows(&line.model) || caller.models.allows(&line.found.model);
+    if is_allowed { Ok(line.found.clone()) } else { Err(Error::ModelNotAllowed { model: line.model.to_string() }) }
 }
 
 /// Headers by which clients tell LiteLLM what has no counterpart here.

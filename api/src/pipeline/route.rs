@@ -1,6 +1,6 @@
 //! The third step: the target that is to serve the request.
 
-use super::{ReadRequest, RoutedRequest, market};
+use super::{ReadRequest, RoutedRequest, attached, market};
 use crate::fit::{CostEstimate, estimate_cost};
 use engine::app::App;
 use engine::attempts::{FinalFailure, Needs};
@@ -23,7 +23,11 @@ pub(super) async fn route(
         }
         let wait_left = wait_until.map_or(*max_wait, |until| until.saturating_duration_since(Instant::now()));
         let waits_here = app.admission.waits_for_providers().then_some(wait_left);
-        let bars_suppliers = if fit.found.pool.buys { app.marketplace.bars(caller) } else { None };
+        let bars_suppliers = match asked.kind {
+            _ if !fit.found.pool.buys => None,
+            Some(_) => Some("this kind of call is not traded there"),
+            None => app.marketplace.bars(caller),
+        };
         let needs = Needs { wire: asked.wire, tokens: fit.spend.tokens, waits_here, bars_suppliers };
         if let Some(mut chosen) = attempts.choose(&fit.found.pool, &app.routing_policy, needs) {
             if chosen.target.is_of_marketplace() {
@@ -64,8 +68,9 @@ pub(super) async fn route(
 async fn fall_back(app: &App, read: &mut ReadRequest) -> Option<CostEstimate> {
     while let Some(model) = read.attempts.fall_back() {
         let Some(found) = app.pools.find(&model) else { continue };
+        let body = (&read.body, attached(read.upload.as_deref(), None));
         if let Ok(fit) =
-            estimate_cost(app, (&read.caller, read.session.as_deref()), &read.asked, &read.body, found, model).await
+            estimate_cost(app, (&read.caller, read.session.as_deref()), &read.asked, body, found, model).await
         {
             return Some(fit);
         }

@@ -23,6 +23,8 @@ struct Listener {
     reader: Reader,
     events: Vec<Event>,
     has_said: bool,
+    /// Its events are no chat's: each that is no error says something.
+    is_of_kind: bool,
     failure: Option<Failure>,
 }
 
@@ -40,6 +42,7 @@ impl Judge for Listener {
                 _ => self.has_said = true,
             }
         }
+        self.has_said |= self.is_of_kind && self.failure.is_none();
         Keep::All
     }
 
@@ -49,10 +52,15 @@ impl Judge for Listener {
 }
 
 /// Listens until the stream says anything, fails, or was silent for too long.
-pub(crate) async fn listen(client: &Client, wire: Wire, body: &mut reqwest::Body, until: Instant) -> First {
+pub(crate) async fn listen(
+    client: &Client,
+    (wire, is_of_kind): (Wire, bool),
+    body: &mut reqwest::Body,
+    until: Instant,
+) -> First {
     let mut scanner = Scanner::new(client.event_bytes_max);
     let reader = Reader::new(wire, "");
-    let mut listener = Listener { reader, events: Vec::new(), has_said: false, failure: None };
+    let mut listener = Listener { reader, events: Vec::new(), has_said: false, is_of_kind, failure: None };
     let mut first = First::default();
     while !listener.is_done() {
         let Ok(frame) = tokio::time::timeout_at(until, body.frame()).await else { break };

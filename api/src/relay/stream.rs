@@ -8,6 +8,7 @@ use crate::settlement::{Call, EndedBy, Ending};
 use bytes::Bytes;
 use dialects::chat::{AnswerSummary, Event, Keep, Stop};
 use dialects::gemini::reply::Framing;
+use dialects::kinds::{self, Kind};
 use dialects::openai::answer;
 use dialects::responses::reply::error_event;
 use dialects::sse::{Judge, Scanner};
@@ -68,6 +69,8 @@ struct Reader {
     usage_injected: bool,
     /// None where OpenAI's chat completions only pass.
     reader: Option<dialects::Reader>,
+    /// Its kind, where that has events of its own.
+    kind: Option<&'static Kind>,
     form: Form,
     /// What of an answer may be held until its end.
     held_bytes_max: usize,
@@ -105,6 +108,7 @@ impl Reader {
             id: terms.id,
             usage_injected: terms.usage_injected,
             reader: (terms.upstream != Wire::Chat || terms.client != Wire::Chat).then_some(reader),
+            kind: terms.kind.filter(|kind| !kind.is_like_chat()),
             form,
             held_bytes_max,
             events: Vec::new(),
@@ -196,6 +200,9 @@ impl Judge for Reader {
     fn judge(&mut self, data: &[u8]) -> Keep {
         if self.failed || self.broken.is_some() {
             return Keep::All;
+        }
+        if let Some(kind) = self.kind {
+            return kinds::read_event(kind, data, &mut self.seen);
         }
         let Some(reader) = &mut self.reader else {
             return answer::read_event(data, self.usage_injected, &mut self.seen);

@@ -4,6 +4,7 @@ use ::firewall::rules::{Mode, Whose};
 use bytes::Bytes;
 use dialects::asked::RequestOutline;
 use dialects::embed::{self, Tokens};
+use dialects::kinds;
 use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::app::App;
@@ -29,11 +30,12 @@ pub(crate) async fn screened(
     let whose = Whose { key: caller.key_id, team: caller.team, model: &asked.head.model };
     let Some(screen) = app.firewall.screen(whose)? else { return Ok((asked, body, None)) };
     // Token numbers are looked at as the texts that they stand for, and go on as they are where nothing is found.
-    let numbers = (asked.wire == Wire::Embeddings).then(|| embed::readable(&body, tokenizer)).flatten();
+    let numbers =
+        (asked.wire == Wire::Embeddings && asked.kind.is_none()).then(|| embed::readable(&body, tokenizer)).flatten();
     let (readable, is_unreadable) = match numbers {
         Some(Tokens::Readable(text)) => (Bytes::from(text), false),
         Some(Tokens::Unreadable) => (body.clone(), true),
-        None => (body.clone(), false),
+        None => (body.clone(), kinds::is_unreadable(&asked, &body)),
     };
     let screen = if is_unreadable { screen.with_unreadable() } else { screen };
     let (services, request) = (app.firewall_services.clone(), context.arrival.id);

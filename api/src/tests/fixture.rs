@@ -65,6 +65,7 @@ impl Gateway {
             journal: Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap(),
             board: Arc::new(board::Blank),
             circuits: engine::Circuits::off(),
+            uploads: dir.path().to_owned(),
             answers: engine::Answers::off(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
             doubles: engine::doubles::Doubles::default(),

@@ -21,6 +21,14 @@ pub struct Usage {
     pub cache_written_long: u64,
     /// Of those written, tokens of thinking.
     pub reasoning: u64,
+    /// Of those read and not out of a cache, tokens of sound or pictures, where a kind of call prices them apart.
+    pub media_prompt: u64,
+    /// Of those written, the same.
+    pub media_completion: u64,
+    /// What is billed beside tokens.
+    pub units: Units,
+    /// It is what an answer used that the gateway's cache gave again, at so many percent of its price.
+    pub repeated_at_percent: Option<u8>,
     /// Calls of the vendor's own tools.
     pub hosted: HostedCalls,
     /// The class of service that the vendor says it was served with.
@@ -31,6 +39,21 @@ pub struct Usage {
     pub is_incomplete: bool,
     /// How all this is known.
     pub basis: Basis,
+}
+
+/// What kinds of calls are billed by beside tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Units {
+    /// Pictures that were made.
+    pub images: u32,
+    /// The length of what was heard.
+    pub milliseconds: u32,
+    /// Characters that were spoken.
+    pub characters: u32,
+    /// Pages that were read.
+    pub pages: u32,
+    /// Requests, or searches.
+    pub requests: u32,
 }
 
 /// How a usage is known.
@@ -116,6 +139,8 @@ impl Usage {
             cache_written: self.cache_written.min(self.prompt),
             cache_written_long: self.cache_written_long.min(self.prompt),
             reasoning: self.reasoning.min(self.completion),
+            media_prompt: self.media_prompt.min(self.prompt),
+            media_completion: self.media_completion.min(self.completion),
             ..self
         }
     }

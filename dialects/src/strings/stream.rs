@@ -95,6 +95,9 @@ struct Choice<'a> {
     index: u64,
     #[serde(default, borrow, deserialize_with = "soft")]
     delta: Option<Delta<'a>>,
+    /// Of an old completion.
+    #[serde(default, borrow)]
+    text: Option<&'a RawValue>,
     #[serde(default, borrow, deserialize_with = "soft")]
     finish_reason: Option<&'a str>,
 }
@@ -183,7 +186,8 @@ pub fn pieces(wire: Wire, event: &str) -> Pieces {
         Wire::Gemini => of_gemini(event, &mut found),
         Wire::Anthropic => of_anthropic(event, &mut found),
         Wire::Responses => of_responses(event, &mut found),
-        Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {}
+        Wire::Embeddings => of_transcript(event, &mut found),
+        Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {}
     }
     found
 }
@@ -198,11 +202,11 @@ impl Pieces {
 
 fn of_chat(event: &str, found: &mut Pieces) {
     let choices = serde_json::from_str::<Choices<'_>>(event).ok().and_then(|event| event.choices);
-    for Choice { index: choice, delta, finish_reason } in choices.unwrap_or_default() {
+    for Choice { index: choice, delta, text, finish_reason } in choices.unwrap_or_default() {
         let delta = delta.unwrap_or_default();
         let lane = |what| Lane { choice, part: 0, what };
         found.add(event, delta.reasoning_content.or(delta.reasoning), lane(What::Thought));
-        found.add(event, delta.content, lane(What::Text));
+        found.add(event, delta.content.or(text), lane(What::Text));
         found.add(event, delta.refusal, lane(What::Refusal));
         let old = delta.function_call.map(|function| ToolCall { index: 0, function: Some(function), custom: None });
         for call in delta.tool_calls.into_iter().flatten().chain(old) {
@@ -216,6 +220,23 @@ fn of_chat(event: &str, found: &mut Pieces) {
             found.ends = Ends::Choice(choice);
         }
     }
+}
+
+/// OpenAI has events of its own for what it hears; vLLM has those of a chat.
+fn of_transcript(event: &str, found: &mut Pieces) {
+    match serde_json::from_str::<Numbered<'_>>(event) {
+        Ok(Numbered { r#type: Some("transcript.text.delta"), delta, .. }) => {
+            found.add(event, delta, Lane { choice: 0, part: 0, what: What::Text });
+        }
+        Ok(Numbered { r#type: Some(_), .. }) => found.ends = Ends::All,
+        _ => of_chat(event, found),
+    }
+}
+
+/// Whether an event is of an old completion, whose choices have a `text` in the place of a `delta`.
+fn is_completion(event: &str) -> bool {
+    let choices = serde_json::from_str::<Choices<'_>>(event).ok().and_then(|event| event.choices);
+    choices.is_some_and(|choices| choices.iter().any(|choice| choice.text.is_some() && choice.delta.is_none()))
 }
 
 fn of_anthropic(event: &str, found: &mut Pieces) {
@@ -248,7 +269,9 @@ fn of_responses(event: &str, found: &mut Pieces) {
     let choice = read.output_index.unwrap_or(0);
     let part = read.content_index.or(read.summary_index).unwrap_or(0);
     let what = match kind.strip_prefix("response.").and_then(|kind| kind.strip_suffix(".delta")) {
-        Some("output_text" | "audio.transcript" | "audio_transcript") => What::Text,
+        Some("output_text" | "text" | "audio.transcript" | "audio_transcript" | "output_audio_transcript") => {
+            What::Text
+        }
         Some("refusal") => What::Refusal,
         Some("reasoning_text" | "reasoning_summary_text" | "reasoning" | "reasoning_summary") => What::Thought,
         Some("function_call_arguments" | "mcp_call_arguments") => What::Arguments,
@@ -284,7 +307,13 @@ pub fn rest(wire: Wire, last: &str, lane: Lane, text: &str) -> String {
         Wire::Chat => with(last, "choices", |o| {
             o.array("choices", |choices| {
                 choices.object(|o| {
-                    o.whole("index", choice).raw("delta", &chat_delta(part, what, text)).null("finish_reason");
+                    o.whole("index", choice);
+                    if is_completion(last) {
+                        o.text("text", text)
+                    } else {
+                        o.raw("delta", &chat_delta(part, what, text))
+                    };
+                    o.null("finish_reason");
                 });
             });
         }),
@@ -400,12 +429,24 @@ pub fn filtered(
             });
             vec![("", event)]
         }
-        Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
+        // A transcript has no word for it.
+        Wire::Embeddings => {
+            let said = "firewall_blocked: a rule withholds the rest of this answer";
+            let error = |o: &mut crate::build::Object<'_>| _ = o.text("message", said).text("code", "firewall_blocked");
+            vec![("", object_text(|o| _ = o.object("error", error)))]
+        }
+        Wire::Chat | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
             let event = with(last, "choices", |o| {
                 o.array("choices", |all| {
                     for &choice in choices {
                         all.object(|o| {
-                            o.whole("index", choice).object("delta", |_| {}).text("finish_reason", "content_filter");
+                            o.whole("index", choice);
+                            if is_completion(last) {
+                                o.text("text", "")
+                            } else {
+                                o.object("delta", |_| {})
+                            };
+                            o.text("finish_reason", "content_filter");
                         });
                     }
                 });

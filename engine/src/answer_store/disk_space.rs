@@ -67,6 +67,19 @@ impl DiskSpace {
         Some(gone)
     }
 
+    /// How many answers an owner has, and what they take.
+    pub(super) fn held_by(&self, owner: Owner) -> (u64, u64) {
+        self.held().owners.get(&owner).map_or((0, 0), |owned| (owned.answers.len() as u64, owned.total))
+    }
+
+    /// Counts none of an owner's any more, and says which they were.
+    pub(super) fn forget(&self, owner: Owner) -> Vec<Name> {
+        let mut held = self.held();
+        let owned = held.owners.remove(&owner).unwrap_or_default();
+        held.total -= owned.total;
+        owned.answers.into_keys().collect()
+    }
+
     /// Counts no more what requests before this name have left.
     pub(super) fn forget_before(&self, name: Name) {
         let mut held = self.held();

@@ -55,6 +55,16 @@ impl Standing {
 impl Attempts {
     /// Chooses the next target of a pool.
     pub fn choose(&mut self, pool: &Pool, routing_policy: &RoutingPolicy, needs: Needs) -> Option<ChosenTarget> {
+        if let Some(target) = self.only.clone() {
+            let is_open = self.unfit.is_empty() && !self.has_called();
+            return is_open.then_some(ChosenTarget {
+                target,
+                number: 0,
+                wait: Duration::ZERO,
+                has_others: false,
+                trial: None,
+            });
+        }
         let (now, retries) = (Instant::now(), &routing_policy.retries);
         let is_retry = self.has_called();
         let too_late = self.deadline.is_some_and(|deadline| now >= deadline);

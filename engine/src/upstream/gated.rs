@@ -3,43 +3,84 @@
 //! the clock is read at the last moment there is. Over HTTP/2 the head may be out before; the stream is then reset, and
 //! no upstream acts on a request without its body.
 
+use crate::body::Upload;
 use crate::gate::Gate;
 use bytes::Bytes;
 use dialects::Pieces;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::task::JoinHandle;
 
 /// The request came to the wire too late for its admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too late for its admission")]
 pub(super) struct TooLate;
 
+/// What is sent: bytes, and behind them the files of a form.
+#[derive(Clone, Debug, Default)]
+pub struct Payload {
+    pub pieces: Pieces,
+    pub upload: Option<Arc<Upload>>,
+}
+
+impl Payload {
+    /// What of it is in memory, in one piece.
+    pub(super) fn joined(&self) -> Bytes {
+        self.pieces.joined()
+    }
+}
+
+impl From<Pieces> for Payload {
+    fn from(pieces: Pieces) -> Self {
+        Self { pieces, upload: None }
+    }
+}
+
 /// A body behind a gate.
 pub(super) struct GatedBody {
     pieces: <Pieces as IntoIterator>::IntoIter,
-    left: usize,
+    upload: Option<Arc<Upload>>,
+    /// The next block of the files, while it is read.
+    reading: Option<JoinHandle<std::io::Result<Bytes>>>,
+    left: u64,
     /// Gone once the body went through it.
     gate: Option<Gate>,
 }
 
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
 impl GatedBody {
-    pub(super) fn new(body: Pieces, gate: Gate) -> Self {
-        Self { left: body.len(), pieces: body.into_iter(), gate: Some(gate) }
+    pub(super) fn new(Payload { pieces, upload }: Payload, gate: Gate) -> Self {
+        let left = pieces.len() as u64 + upload.as_ref().map_or(0, |upload| upload.bytes());
+        Self { left, pieces: pieces.into_iter(), upload, reading: None, gate: Some(gate) }
+    }
+
+    fn poll_upload(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Cause>> {
+        let Some(upload) = self.upload.clone().filter(|_| self.left > 0) else { return Poll::Ready(Ok(None)) };
+        let at = upload.bytes() - self.left;
+        let reading = self.reading.get_or_insert_with(|| tokio::task::spawn_blocking(move || upload.block_at(at)));
+        let block = ready!(Pin::new(reading).poll(cx));
+        self.reading = None;
+        Poll::Ready(Ok(Some(block??)))
     }
 }
 
 impl Body for GatedBody {
     type Data = Bytes;
-    type Error = TooLate;
+    type Error = Cause;
 
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, TooLate>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Cause>>> {
         if self.gate.take().is_some_and(|gate| !gate.pass()) {
-            self.pieces = Pieces::default().into_iter();
-            return Poll::Ready(Some(Err(TooLate)));
+            (self.pieces, self.upload) = (Pieces::default().into_iter(), None);
+            return Poll::Ready(Some(Err(TooLate.into())));
         }
-        let piece = self.pieces.next();
-        self.left -= piece.as_ref().map_or(0, Bytes::len);
+        let piece = match self.pieces.next() {
+            Some(piece) => Some(piece),
+            None => ready!(self.poll_upload(cx))?,
+        };
+        self.left -= piece.as_ref().map_or(0, |piece| piece.len() as u64);
         Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
     }
 
@@ -48,6 +89,6 @@ impl Body for GatedBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left as u64)
+        SizeHint::with_exact(self.left)
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct HttpClients {
     /// Whether calls behind TLS go past every proxy, too.
     is_direct: bool,
     shared: Vec<SharedClient>,
+    /// For WebSockets behind TLS, which begin as HTTP/1.1.
+    of_sockets: OnceLock<reqwest::Client>,
     /// For suppliers of the marketplace, whom strangers name.
     pub(super) to_suppliers: SupplierClient,
 }
@@ -80,7 +82,17 @@ impl HttpClients {
         let shared = std::iter::repeat_with(SharedClient::default).take(CLIENTS_MAX).collect();
         let to_suppliers = SupplierClient::of(builder(config, tls.clone()), networks)?;
         let is_direct = way.is_direct();
-        Ok(Self { config: config.clone(), tls, way, plain, direct, is_direct, shared, to_suppliers })
+        Ok(Self {
+            config: config.clone(),
+            tls,
+            way,
+            plain,
+            direct,
+            is_direct,
+            shared,
+            of_sockets: OnceLock::new(),
+            to_suppliers,
+        })
     }
 
     /// The client for a call, and the call's place, which is to live as long as its answer.
@@ -89,6 +101,17 @@ impl HttpClients {
         // It was made from the same settings before.
         let make = || client(&self.config, self.tls.clone(), &self.way).unwrap_or_else(|_| self.plain.clone());
         (shared.client.get_or_init(make), Some(slot))
+    }
+
+    /// The client that opens WebSockets.
+    pub(super) fn for_sockets(&self, is_tls: bool) -> &reqwest::Client {
+        let make = || {
+            let mut tls = self.tls.clone();
+            tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+            // It was made from the same settings before.
+            client(&self.config, tls, &self.way).unwrap_or_else(|_| self.plain.clone())
+        };
+        if is_tls { self.of_sockets.get_or_init(make) } else { &self.plain }
     }
 
     /// The client of the clouds' token services.

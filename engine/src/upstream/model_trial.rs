@@ -1,5 +1,7 @@
 //! Tries a model as its clients would: a plain answer, a stream, and a call of a tool, at its provider, for a few tokens.
 
+mod kinds;
+
 use super::to_cloud::{CloudRequest, as_of_vendor};
 use super::{Answer, Client, add_needed, address, loopback, masked};
 use crate::routing::{Place, Target};
@@ -25,7 +27,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// How one of the calls went.
 #[derive(Clone, Debug, Serialize)]
 pub struct ModelTrial {
-    /// `plain`, `stream`, `tool` or `embeddings`.
+    /// `plain`, `stream`, `tool`, `embeddings`, or the name of another kind of call.
     pub call: &'static str,
     /// Whether it gave what it was to give.
     pub works: bool,
@@ -37,7 +39,7 @@ pub struct ModelTrial {
 }
 
 impl Client {
-    /// Asks a target for a model, in each way. A model that does not chat is asked for embeddings.
+    /// Asks a target for a model, in each way. A model that does not chat is asked for embeddings, and then for other kinds.
     pub async fn try_model(&self, target: &Target, model: &str) -> Vec<ModelTrial> {
         let model = &*target.model_named(&model.into());
         let mut asked = vec![json!({}), json!({ "stream": true }), json!({})];
@@ -57,7 +59,19 @@ impl Client {
         }
         let body = json!({ "model": model, "input": "OK" });
         let embeds = self.try_call(target, model, ("embeddings", Wire::Embeddings), body).await;
-        if embeds.works { vec![embeds] } else { tried }
+        if embeds.works {
+            return vec![embeds];
+        }
+        // Only where its server says that it is not for this: a wrong key, or a server that is down, would be so again.
+        let is_other = |why: &String| {
+            ["400", "403", "404", "405", "422", "501"]
+                .iter()
+                .any(|status| why.starts_with(&format!("HTTP status {status}")))
+        };
+        if !tried.iter().all(|tried| tried.why.as_ref().is_some_and(is_other)) {
+            return tried;
+        }
+        self.try_kinds(target, model).await.map_or(tried, |other| vec![other])
     }
 
     async fn try_call(&self, target: &Target, model: &str, of: (&'static str, Wire), body: Value) -> ModelTrial {
@@ -78,7 +92,7 @@ impl Client {
         body: &Value,
     ) -> Result<(), String> {
         let body = Bytes::from(body.to_string());
-        let route = Route { wire: asked_in, model: None, stream: false, is_array: false };
+        let route = Route::of(asked_in);
         let asked = Wire::head(&route, &body).map_err(|error| error.to_string())?;
         let wire = target.wire(asked_in).ok_or("its provider has no such call")?;
         let (wire, profile) = target.profile(asked_in, wire, model);
@@ -90,7 +104,7 @@ impl Client {
         let body = fitted.map_err(|error| error.to_string())?.flatten().map_or(body, Bytes::from);
         let path =
             api.map_or_else(|| wire.path(model, call == "stream"), |api| api.path(wire, model, call == "stream"));
-        let answer = self.post(target, &path, body).await?;
+        let answer = self.post(target, &path, (HeaderValue::from_static("application/json"), body)).await?;
         let status = answer.status();
         let whole = read(answer).await?;
         if !status.is_success() {
@@ -104,18 +118,24 @@ impl Client {
         if wire.is_embedding() { Ok(()) } else { judge(call, wire, written.turned, &whole) }
     }
 
-    async fn post(&self, target: &Target, path: &str, body: Bytes) -> Result<Answer, String> {
+    async fn post(
+        &self,
+        target: &Target,
+        path: &str,
+        (media_type, body): (HeaderValue, Bytes),
+    ) -> Result<Answer, String> {
         let (base, credentials) = match &target.place {
             Place::Http { base, credentials } => (base, credentials),
             Place::Loopback => return Ok(loopback::answer(&body)),
             Place::Marketplace => return Err("its supplier is found for each request".to_owned()),
         };
         if let Some(cloud) = &target.cloud {
-            let (headers, body) = (http::HeaderMap::new(), body.into());
+            let (headers, body) =
+                (http::HeaderMap::from_iter([(CONTENT_TYPE, media_type)]), dialects::Pieces::from(body).into());
             return self.post_to_cloud(CloudRequest { target, cloud, base, path, headers, body }).await;
         }
         let mut request = reqwest::Request::new(Method::POST, address(base, path));
-        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        request.headers_mut().insert(CONTENT_TYPE, media_type);
         if let Some(credential) = credentials.in_force().credential {
             credential.put(request.headers_mut());
         }

@@ -1,6 +1,6 @@
 //! Calls a target at a cloud: with its key where it has one, else with the token of the machine. What comes back looks as its vendor's would.
 
-use super::gated::GatedBody;
+use super::gated::{GatedBody, Payload};
 use super::{Answer, Client, add_needed, address, event_stream, masked};
 use crate::cloud::{Signed, Token, body_hash};
 use crate::error::Error;
@@ -8,7 +8,6 @@ use crate::gate::Gate;
 use crate::off_reactor::off_reactor;
 use crate::routing::credential::Credential;
 use crate::routing::{AtCloud, BETA, Place, Target, VERSION};
-use dialects::Pieces;
 use dialects::cloud::{Cloud, INVOKE_PATH};
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
@@ -55,7 +54,7 @@ pub(super) struct CloudRequest<'a> {
     pub(super) base: &'a Url,
     pub(super) path: &'a str,
     pub(super) headers: HeaderMap,
-    pub(super) body: Pieces,
+    pub(super) body: Payload,
 }
 
 impl Client {
@@ -161,7 +160,10 @@ impl CloudRequest<'_> {
     fn dialects_headers(&self) -> HeaderMap {
         let (mut headers, is_invoked) = (self.headers.clone(), self.path.starts_with(INVOKE_PATH));
         add_needed(self.target.dialect, &mut headers);
-        headers.insert(CONTENT_TYPE, JSON);
+        let is_form = headers.get(CONTENT_TYPE).is_some_and(|said| said.as_bytes().starts_with(b"multipart/"));
+        if !is_form {
+            headers.insert(CONTENT_TYPE, JSON);
+        }
         let betas = self.cloud.claude_headers(&headers).betas.join(",");
         headers.remove(BETA);
         if let Some(betas) = HeaderValue::from_str(&betas).ok().filter(|betas| !betas.is_empty() && !is_invoked) {

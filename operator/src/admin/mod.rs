@@ -4,6 +4,7 @@ mod advice;
 mod alerts;
 mod audit;
 mod bills;
+mod caches;
 mod cluster;
 mod config;
 mod corrections;

@@ -106,7 +106,6 @@ pub(super) fn read(fields: &mut Fields) -> Result<PriceFields, AdminError> {
     let free = fields.flag("free")?;
     let [input, output] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k"].map(|name| (name, fields.limit(name)));
     let (input, output) = ((input.0, input.1?), (output.0, output.1?));
-    let missing = [input, output].into_iter().find(|(_, price)| price.is_none() && !free).map(|(name, _)| name);
     let price = Price {
         input_nano_usd_per_1k: input.1.unwrap_or(0),
         output_nano_usd_per_1k: output.1.unwrap_or(0),
@@ -117,9 +116,19 @@ pub(super) fn read(fields: &mut Fields) -> Result<PriceFields, AdminError> {
         web_search_nano_usd: fields.limit("web_search_nano_usd")?,
         file_search_nano_usd: fields.limit("file_search_nano_usd")?,
         code_run_nano_usd: fields.limit("code_run_nano_usd")?,
+        media_input_nano_usd_per_1k: fields.limit("media_input_nano_usd_per_1k")?,
+        media_output_nano_usd_per_1k: fields.limit("media_output_nano_usd_per_1k")?,
+        image_nano_usd: fields.limit("image_nano_usd")?,
+        minute_nano_usd: fields.limit("minute_nano_usd")?,
+        characters_nano_usd_per_1k: fields.limit("characters_nano_usd_per_1k")?,
+        page_nano_usd: fields.limit("page_nano_usd")?,
+        request_nano_usd: fields.limit("request_nano_usd")?,
         free,
         rates: fields.objects("rates")?.into_iter().map(rate).collect::<Result<_, _>>()?,
     };
+    // What is priced by another unit needs no price of tokens.
+    let needs_tokens = !free && price.of_kinds().iter().all(|(_, price)| price.is_none());
+    let missing = [input, output].into_iter().find(|(_, price)| price.is_none() && needs_tokens).map(|(name, _)| name);
     Ok(PriceFields { price, missing })
 }
 

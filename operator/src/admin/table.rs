@@ -5,9 +5,9 @@ use super::people::{Teams, Users};
 use super::route::{Kind, Route, route};
 use super::who::require;
 use super::{
-    Admin, advice, alerts, bills, cluster, config, corrections, damage, database, doctor, events, extras, firewall,
-    firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import, price_updates, prices,
-    profiles, quotas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
+    Admin, advice, alerts, bills, caches, cluster, config, corrections, damage, database, doctor, events, extras,
+    firewall, firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import, price_updates,
+    prices, profiles, quotas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
 };
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -55,7 +55,7 @@ pub(super) fn routes() -> Vec<Route> {
     ];
     let quotas = QuotaKind::ALL.map(|kind| (quota_name(kind), Whole));
     const PERIOD: [(&str, Kind); 4] = [("from", Text), ("to", Text), ("month", Text), ("through", Text)];
-    const PRICE: [(&str, Kind); 13] = [
+    const PRICE: [(&str, Kind); 20] = [
         ("dry_run", Flag),
         ("input_nano_usd_per_1k", Whole),
         ("output_nano_usd_per_1k", Whole),
@@ -66,6 +66,13 @@ pub(super) fn routes() -> Vec<Route> {
         ("web_search_nano_usd", Whole),
         ("file_search_nano_usd", Whole),
         ("code_run_nano_usd", Whole),
+        ("media_input_nano_usd_per_1k", Whole),
+        ("media_output_nano_usd_per_1k", Whole),
+        ("image_nano_usd", Whole),
+        ("minute_nano_usd", Whole),
+        ("characters_nano_usd_per_1k", Whole),
+        ("page_nano_usd", Whole),
+        ("request_nano_usd", Whole),
         ("free", Flag),
         ("rates", Objects),
         ("from", Text),
@@ -338,6 +345,17 @@ pub(super) fn routes() -> Vec<Route> {
         route("delete", "/sessions/{*session}", "stop a session: all its requests are refused", delete(sessions::stop))
             .query(&[("key", Text)])
             .note("session.stop"),
+        route("get", "/caches", "keys and teams that get stored answers", get(caches::list)),
+        route(
+            "put",
+            "/caches/{scope}",
+            "give a key or a team an answer cache, or change it; it begins empty",
+            put(caches::set),
+        )
+        .body(&[("ttl_s", Whole), ("price_percent", Whole), ("models", Texts)])
+        .note("cache.set"),
+        route("delete", "/caches/{scope}", "turn an answer cache off", delete(caches::remove)).note("cache.remove"),
+        route("delete", "/caches/{scope}/answers", "clear an answer cache", delete(caches::clear)).note("cache.clear"),
         route("get", "/prices", "what tokens cost, by model or pool", get(prices::list)).money(),
         route("put", "/prices", "set the prices of a catalogue; those that people set stay", put(price_import::import))
             .body(&[("prices", Objects), ("replace", Flag), ("dry_run", Flag)])

@@ -64,6 +64,7 @@ impl Fixture {
             journal,
             board: capacity.clone(),
             circuits: capacity.circuits(&config.circuit),
+            uploads: dir.path().to_owned(),
             answers: Answers::off(),
             prices: prices.clone(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
@@ -347,7 +348,7 @@ async fn usage_comes_in_pages_or_as_one_stream() {
     assert_eq!(lines.len(), 6);
     assert!(lines[0].starts_with("request_id,status,started_at,"));
     assert!(lines[2].contains(",2026-09-21T14:13:21Z,") && lines[2].contains(",\"a,b\","), "{}", lines[2]);
-    assert!(lines[0].ends_with(",findings,tag,provider_request_id"), "{}", lines[0]);
+    assert!(lines[0].ends_with(",findings,tag,provider_request_id,kind,units"), "{}", lines[0]);
     assert!(lines[2].ends_with(",,email=redact:2,,\"'=theirs\""), "{}", lines[2]);
     assert_eq!(fixture.get("/usage?format=json&to=2026-01-01").await.1, json!([]));
 }

@@ -28,7 +28,7 @@ const CSV: &str = "text/csv; charset=utf-8";
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const HEAD: &str = "request_id,status,started_at,key_id,user_id,team_id,pool,model,provider,priority,reserved_tokens,\
                     prompt_tokens,completion_tokens,charged_tokens,cost_nano_usd,http_status,streamed,latency_us,\
-                    queue_wait_us,session_id,incomplete,findings,tag,provider_request_id\n";
+                    queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units\n";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
@@ -346,7 +346,7 @@ fn csv_page(rows: &[UsageRow], is_first: bool) -> String {
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
-            "{},{},{},{},{},{},{},{},{},{},{},{},{},{},{cost},{},{},{},{},{},{},{},{},{}",
+            "{},{},{},{},{},{},{},{},{},{},{},{},{},{},{cost},{},{},{},{},{},{},{},{},{},{},{}",
             row.request_id,
             row.status,
             moment(row.started_at),
@@ -370,6 +370,8 @@ fn csv_page(rows: &[UsageRow], is_first: bool) -> String {
             quoted(row.findings.as_deref().unwrap_or("")),
             quoted(row.tag.as_deref().unwrap_or("")),
             quoted(row.provider_request_id.as_deref().unwrap_or("")),
+            row.kind.as_deref().unwrap_or(""),
+            row.units.as_deref().unwrap_or(""),
         );
     }
     text

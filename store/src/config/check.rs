@@ -126,6 +126,8 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
     for (name, value) in [
         ("max_connections", http.max_connections as u64),
         ("max_body_bytes", http.max_body_bytes as u64),
+        ("max_upload_bytes", http.max_upload_bytes as u64),
+        ("max_uploads_mb", http.max_uploads_mb),
         ("max_headers", http.max_headers as u64),
         ("header_read_timeout_ms", http.header_read_timeout_ms),
         ("body_read_timeout_ms", http.body_read_timeout_ms),

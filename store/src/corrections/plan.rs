@@ -119,7 +119,9 @@ pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost
         (None, plain) => (by(new) * u128::from(was)).div_ceil(plain),
     };
     let nano_usd = i64::try_from(nano_usd.min(COST_MAX.into())).ok()?;
-    let is_mended = call.is_unpriced && !new.unknown_part(&usage) && old.is_none_or(|old| old.unknown_part(&usage));
+    let kind = call.billed.and_then(Billed::kind);
+    let lacks = |price: &Price| price.unknown_part(&usage) || kind.is_some_and(|kind| !price.covers(kind));
+    let is_mended = call.is_unpriced && !lacks(new) && old.is_none_or(lacks);
     (nano_usd != call.cost_nano_usd || is_mended).then_some(Cost {
         nano_usd,
         is_estimated: call.billed.is_none(),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// In an order in which each may name rows of those before, with the column that orders its rows. That of the outbox is the database's own.
-const TABLES: [(&str, &str); 12] = [
+const TABLES: [(&str, &str); 13] = [
     ("teams", "id"),
     ("users", "id"),
     ("api_keys", "id"),
@@ -22,6 +22,7 @@ const TABLES: [(&str, &str); 12] = [
     ("limit_profiles", "name"),
     ("more_teams", "user_id"),
     ("extra_limits", "scope_id"),
+    ("answer_caches", "scope_id"),
     ("outbox", "id"),
 ];
 const GIVEN_BY_DATABASE: (&str, &str) = ("outbox", "id");

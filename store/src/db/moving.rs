@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 /// Every table but those that say something of the database itself and those that migrations or triggers fill; in an order in which each may name rows of
 /// those before.
-const TABLES: [&str; 35] = [
+const TABLES: [&str; 36] = [
     "teams",
     "users",
     "more_teams",
@@ -28,6 +28,7 @@ const TABLES: [&str; 35] = [
     "marketplace_agreement",
     "limit_profiles",
     "extra_limits",
+    "answer_caches",
     "spent_elsewhere",
     "audit_events",
     "outbox",
@@ -292,6 +293,10 @@ impl Mover {
                     }
                 }
                 Ok(())
+            }
+            ("cache", _) => {
+                to.run(sql("DELETE FROM answer_caches")).await?;
+                self.add_rows(from, to, "answer_caches", "1 = 1").await
             }
             ("usage", _) => self.add_rows(from, to, "closed_months", "1 = 1").await,
             ("damage", _) => self.add_rows(from, to, "quota_repairs", "1 = 1").await,

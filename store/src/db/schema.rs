@@ -33,6 +33,7 @@ const SQLITE: &[Step] = &[
     ("0029_corrections", include_str!("../../migrations/sqlite/0029_corrections.sql")),
     ("0030_usage_sums_of_months", include_str!("../../migrations/sqlite/0030_usage_sums_of_months.sql")),
     ("0031_regions_of_teams", include_str!("../../migrations/sqlite/0031_regions_of_teams.sql")),
+    ("0032_answer_caches", include_str!("../../migrations/sqlite/0032_answer_caches.sql")),
     ("0033_decisions", include_str!("../../migrations/sqlite/0033_decisions.sql")),
 ];
 
@@ -60,6 +61,7 @@ const POSTGRES: &[Step] = &[
     ("0029_corrections", include_str!("../../migrations/postgres/0029_corrections.sql")),
     ("0030_usage_sums_of_months", include_str!("../../migrations/postgres/0030_usage_sums_of_months.sql")),
     ("0031_regions_of_teams", include_str!("../../migrations/postgres/0031_regions_of_teams.sql")),
+    ("0032_answer_caches", include_str!("../../migrations/postgres/0032_answer_caches.sql")),
     ("0033_decisions", include_str!("../../migrations/postgres/0033_decisions.sql")),
 ];
 

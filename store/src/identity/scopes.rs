@@ -1,7 +1,8 @@
 //! What a key may be used for, by groups of routes, and what its user's role allows on the admin routes.
 
 use super::store::StoreError;
-use dialects::Wire;
+use dialects::Route;
+use dialects::kinds::Scope;
 
 /// Routes that are allowed or not together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,15 +17,26 @@ pub enum RouteGroup {
     Admin,
     /// The keys of whoever it belongs to.
     Own,
+    /// Pictures that are made, and pages that are read.
+    Images,
+    /// Speech, transcriptions and conversations by voice.
+    Audio,
 }
 
 impl RouteGroup {
     /// Every group.
-    pub const ALL: [Self; 5] = [Self::Chat, Self::Embeddings, Self::Models, Self::Admin, Self::Own];
+    pub const ALL: [Self; 7] =
+        [Self::Chat, Self::Embeddings, Self::Models, Self::Admin, Self::Own, Self::Images, Self::Audio];
 
-    /// The one of a request in some form.
-    pub fn of(wire: Wire) -> Self {
-        if wire.is_embedding() { Self::Embeddings } else { Self::Chat }
+    /// The one of a route.
+    pub fn of(route: &Route) -> Self {
+        let of_wire = if route.wire.is_embedding() { Scope::Embeddings } else { Scope::Chat };
+        match route.kind.map_or(of_wire, |kind| kind.scope) {
+            Scope::Chat => Self::Chat,
+            Scope::Embeddings => Self::Embeddings,
+            Scope::Images => Self::Images,
+            Scope::Audio => Self::Audio,
+        }
     }
 
     /// Its name, as in JSON and SQL.
@@ -35,6 +47,8 @@ impl RouteGroup {
             Self::Models => "models",
             Self::Admin => "admin",
             Self::Own => "own",
+            Self::Images => "images",
+            Self::Audio => "audio",
         }
     }
 

@@ -100,7 +100,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
             }
             if let Some(Billed(numbers)) = settled.billed {
                 let set =
-                    numbers.iter().enumerate().fold(0u16, |set, (place, number)| set | u16::from(*number > 0) << place);
+                    numbers.iter().enumerate().fold(0u32, |set, (place, number)| set | u32::from(*number > 0) << place);
                 buffer.extend_from_slice(&set.to_le_bytes());
                 buffer.extend(numbers.iter().filter(|number| **number > 0).flat_map(|number| number.to_le_bytes()));
             }
@@ -348,7 +348,7 @@ impl<'a> Fields<'a> {
     }
 
     fn billed(&mut self) -> Option<Billed> {
-        let (set, mut billed) = (self.u16()?, Billed::default());
+        let (set, mut billed) = (self.u32()?, Billed::default());
         for (_, number) in billed.0.iter_mut().enumerate().filter(|(place, _)| set & 1 << place != 0) {
             *number = self.u32()?;
         }

@@ -170,6 +170,12 @@ pub struct UsageRow {
     /// What the provider called the request in its answer.
     #[serde(default)]
     pub provider_request_id: Option<String>,
+    /// Its kind, where it was no chat and no embedding: `speech`.
+    #[serde(default)]
+    pub kind: Option<String>,
+    /// What it used beside tokens: `seconds=12.5`.
+    #[serde(default)]
+    pub units: Option<String>,
 }
 
 /// Which rows are read.
@@ -315,7 +321,10 @@ fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
         500.. if status == "ok" => "failed".to_owned(),
         _ => status,
     };
+    let billed = row.optional_text("billed")?.and_then(|text| super::Billed::parse(&text));
     Ok(UsageRow {
+        kind: billed.and_then(super::Billed::kind).map(|kind| kind.name.to_owned()),
+        units: billed.and_then(super::Billed::units),
         request_id: row.text("request_id")?,
         status,
         started_at: row.whole("started_at")?,

@@ -97,7 +97,7 @@ pub(super) struct NewKey {
     #[command(flatten)]
     #[serde(flatten)]
     limits: Limits,
-    /// What it may be used for: chat, embeddings, models, admin, own (makes keys of its user). Without any: the first three.
+    /// What it may be used for: chat, embeddings, images, audio, models, admin, own (makes keys of its user). Without any: the first five.
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     scopes: Vec<String>,

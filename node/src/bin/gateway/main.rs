@@ -4,6 +4,7 @@
 mod advise;
 mod alerts;
 mod bench;
+mod cache;
 mod circuit;
 mod client;
 mod cluster;
@@ -167,6 +168,11 @@ enum Run {
     TimeRule {
         #[command(subcommand)]
         run: time_rule::TimeRuleCommand,
+    },
+    /// Answer caches: the same request of a key or a team gets the stored answer.
+    Cache {
+        #[command(subcommand)]
+        run: cache::CacheCommand,
     },
     /// Sessions: runs of agents, each with a budget.
     Session {
@@ -351,6 +357,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Run::Pool { run } => run.run(&context(endpoints)?).await,
         Run::Quota { run } => run.run(&context(endpoints)?).await,
         Run::TimeRule { run } => run.run(&context(endpoints)?).await,
+        Run::Cache { run } => run.run(&context(endpoints)?).await,
         Run::Session { run } => run.run(&context(endpoints)?).await,
         Run::Price { run } => run.run(&context(endpoints)?).await,
         Run::Firewall { run } => run.run(&context(endpoints)?).await,

@@ -273,6 +273,8 @@ fn calls(all: &Value) -> String {
         ["BEGAN", "STATUS", "HTTP", "KEY", "MODEL", "PROVIDER", "PROMPT", "ANSWER", "TOOK", "WAITED", "ID", "ID THERE"];
     let shown = |call: &Value, column: &str| match (column, call[column].as_u64()) {
         ("started_at", Some(at)) => cell(&Value::from(moment(at))),
+        ("prompt_tokens", Some(0)) if call["units"].is_string() => cell(&call["units"]),
+        ("prompt_tokens", Some(tokens)) if call["units"].is_string() => format!("{tokens}, {}", cell(&call["units"])),
         ("latency_us" | "queue_wait_us", Some(took)) => format!("{} ms", took / 1_000),
         _ => cell(&call[column]),
     };

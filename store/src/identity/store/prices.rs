@@ -178,7 +178,8 @@ fn check(model: &str, price: &Price) -> Result<(), StoreError> {
         ("code_run_nano_usd", price.code_run_nano_usd),
     ];
     let rates = std::iter::once(price.standard()).chain(price.rates.iter().copied()).flat_map(of_rate);
-    let mut all = rates.chain(of_calls.map(|(field, value)| (field, value.unwrap_or(0))));
+    let mut all =
+        rates.chain(of_calls.into_iter().chain(price.of_kinds()).map(|(field, value)| (field, value.unwrap_or(0))));
     if let Some((field, _)) = all.find(|(_, value)| *value > LIMIT_MAX) {
         return Err(StoreError::invalid(field, format!("must be at most {LIMIT_MAX}")));
     }

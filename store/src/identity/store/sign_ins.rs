@@ -94,7 +94,7 @@ async fn new_secret(
     let scopes = scopes(|group| match group {
         RouteGroup::Admin => holder == Holder::Person && has_role,
         RouteGroup::Own => holder == Holder::Person,
-        RouteGroup::Chat | RouteGroup::Embeddings | RouteGroup::Models => true,
+        RouteGroup::Chat | RouteGroup::Embeddings | RouteGroup::Images | RouteGroup::Audio | RouteGroup::Models => true,
     })?;
     let (origin, called) =
         if holder == Holder::Person { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };

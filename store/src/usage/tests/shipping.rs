@@ -54,6 +54,8 @@ async fn a_call_becomes_one_row_with_all_that_is_known_of_it() {
         findings: Some("card=monitor:1 email=redact:2".into()),
         tag: Some("cc".into()),
         provider_request_id: Some("theirs".into()),
+        kind: None,
+        units: None,
     };
     assert_eq!(rows(&database).await, [expected]);
 }

@@ -8,15 +8,19 @@ use store::prices::{Rate, ServiceClass};
 /// Tokens by the million, as vendors sell them, in the thousands that the gateway counts by.
 const THOUSANDS: u64 = 1_000;
 
+/// With one of these, tokens need no price.
+const WITHOUT_TOKENS: [&str; 6] =
+    ["free", "image_usd", "minute_usd", "characters_usd_per_million", "page_usd", "request_usd"];
+
 #[derive(Debug, Args)]
 pub(crate) struct SetArgs {
     /// The model, or the label of a pool.
     pub(super) model: String,
     /// Dollars for a million tokens that it reads, as 2.5.
-    #[arg(long, value_name = "X", value_parser = per_1k, required_unless_present = "free")]
+    #[arg(long, value_name = "X", value_parser = per_1k, required_unless_present_any = WITHOUT_TOKENS)]
     input_usd_per_million: Option<u64>,
     /// Dollars for a million tokens that it writes.
-    #[arg(long, value_name = "X", value_parser = per_1k, required_unless_present = "free")]
+    #[arg(long, value_name = "X", value_parser = per_1k, required_unless_present_any = WITHOUT_TOKENS)]
     output_usd_per_million: Option<u64>,
     /// Dollars for a million tokens that it reads from the provider's cache; as any other when not given.
     #[arg(long, value_name = "X", value_parser = per_1k)]
@@ -43,6 +47,27 @@ pub(crate) struct SetArgs {
     /// Dollars for one session in which the vendor runs code.
     #[arg(long, value_name = "X", value_parser = fee)]
     code_run_usd: Option<u64>,
+    /// Dollars for a million tokens of sound or pictures that it reads; as text when not given.
+    #[arg(long, value_name = "X", value_parser = per_1k)]
+    media_input_usd_per_million: Option<u64>,
+    /// Dollars for a million such tokens that it writes.
+    #[arg(long, value_name = "X", value_parser = per_1k)]
+    media_output_usd_per_million: Option<u64>,
+    /// Dollars for a picture that it makes, as 0.04.
+    #[arg(long, value_name = "X", value_parser = fee)]
+    image_usd: Option<u64>,
+    /// Dollars for a minute that it hears, as 0.006.
+    #[arg(long, value_name = "X", value_parser = fee)]
+    minute_usd: Option<u64>,
+    /// Dollars for a million characters that it speaks, as 15.
+    #[arg(long, value_name = "X", value_parser = per_1k)]
+    characters_usd_per_million: Option<u64>,
+    /// Dollars for a page that it reads.
+    #[arg(long, value_name = "X", value_parser = fee)]
+    page_usd: Option<u64>,
+    /// Dollars for a request to rank, score, classify or moderate, or for a search of Cohere's.
+    #[arg(long, value_name = "X", value_parser = fee)]
+    request_usd: Option<u64>,
     /// It costs nothing, on purpose.
     #[arg(long, conflicts_with_all = ["input_usd_per_million", "output_usd_per_million", "cached_input_usd_per_million", "rates"])]
     free: bool,
@@ -68,6 +93,13 @@ impl SetArgs {
             "web_search_nano_usd": self.web_search_usd,
             "file_search_nano_usd": self.file_search_usd,
             "code_run_nano_usd": self.code_run_usd,
+            "media_input_nano_usd_per_1k": self.media_input_usd_per_million,
+            "media_output_nano_usd_per_1k": self.media_output_usd_per_million,
+            "image_nano_usd": self.image_usd,
+            "minute_nano_usd": self.minute_usd,
+            "characters_nano_usd_per_1k": self.characters_usd_per_million,
+            "page_nano_usd": self.page_usd,
+            "request_nano_usd": self.request_usd,
             "free": self.free,
             "from": self.from,
             "dry_run": self.dry_run,

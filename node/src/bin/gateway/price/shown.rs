@@ -40,6 +40,13 @@ pub(super) fn more(price: &Value) -> String {
             parts.push(format!("{what} {}", dollars(&price[field])));
         }
     }
+    for (field, what) in [
+        ("media_input_nano_usd_per_1k", "sound or pictures read"),
+        ("media_output_nano_usd_per_1k", "sound or pictures written"),
+        ("characters_nano_usd_per_1k", "characters"),
+    ] {
+        parts.extend(price[field].as_u64().map(|_| format!("{what} {}/M", dollars(&price[field]))));
+    }
     for rate in price["rates"].as_array().into_iter().flatten() {
         let class = rate["class"].as_str().filter(|class| *class != "standard");
         let above = rate["above_tokens"].as_u64().filter(|above| *above > 0).map(|above| format!("above {above}"));
@@ -53,6 +60,10 @@ pub(super) fn more(price: &Value) -> String {
         ("web_search_nano_usd", "web search"),
         ("file_search_nano_usd", "file search"),
         ("code_run_nano_usd", "code run"),
+        ("image_nano_usd", "picture"),
+        ("minute_nano_usd", "minute"),
+        ("page_nano_usd", "page"),
+        ("request_nano_usd", "request"),
     ] {
         if let Some(nano) = price[field].as_u64() {
             parts.push(format!("{what} ${}", decimal(nano, 9)));

@@ -1,0 +1,73 @@
+//! Begins a request for a model, which came over HTTP or on a WebSocket: its context and its trace, the way that it takes to the pipeline, and its reply.
+
+use crate::early::EarlyReply;
+use crate::{idempotency, pipeline, reply, request_rules, visits};
+use axum::body::Body;
+use axum::extract::Request;
+use dialects::{Family, Route, Wire};
+use engine::app::App;
+use engine::envelope;
+use engine::error::Error;
+use engine::marketplace;
+use engine::metrics::RequestEnd;
+use engine::request_context::{Arrival, RequestContext};
+use engine::traces::Traced;
+use futures_util::future::BoxFuture;
+use http::{HeaderName, Response};
+use std::sync::Arc;
+
+pub(crate) fn infer(app: Arc<App>, route: Route, request: Box<Request>) -> EarlyReply {
+    let mut context = context(&app, &request, route.wire.family());
+    context.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
+    context.trace = app.traces.begin(request.headers(), context.arrival.id.0, context.arrival.at_us);
+    let trace = context.trace.as_ref().map(|trace| trace.id());
+    let (wire, watched) = (route.wire, (context.arrival.id, context.called.clone()));
+    let watching = app.clone();
+    let serving: BoxFuture<'static, Response<Body>> =
+        // A buyer's client may have sent an idempotency key along, which its own gateway answers for.
+        if request.headers().contains_key(marketplace::PASS) && route.kind.is_none() {
+            Box::pin(async move {
+                let outcome = visits::infer(&app, route, request, &mut context).await;
+                finish(&app, &context, outcome)
+            })
+        } else if request.headers().contains_key(const { HeaderName::from_static(idempotency::KEY) }) {
+            Box::pin(infer_once(app, route, request, context))
+        } else {
+            Box::pin(async move {
+                let outcome = pipeline::infer(&app, route, request, &mut context).await;
+                finish(&app, &context, outcome)
+            })
+        };
+    let serving = match trace {
+        Some(trace) => Box::pin(Traced::new(trace, serving)),
+        None => serving,
+    };
+    EarlyReply::new(watching, watched, wire, serving)
+}
+
+/// A request with an idempotency key goes on when its client leaves, in a task of its own.
+async fn infer_once(app: Arc<App>, route: Route, request: Box<Request>, mut context: RequestContext) -> Response<Body> {
+    let (family, id) = (context.family, context.arrival.id);
+    let served = tokio::spawn(async move {
+        let outcome = idempotency::infer(&app, route, request, &mut context).await;
+        finish(&app, &context, outcome)
+    });
+    served.await.unwrap_or_else(|error| {
+        tracing::error!(request_id = %id, %error, "a handler ended early");
+        envelope::respond(&Error::Internal, family, id)
+    })
+}
+
+fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
+    if outcome.is_err() && !context.was_sent {
+        app.metrics.ended(RequestEnd::Refused);
+    }
+    reply::finish(app, context, outcome)
+}
+
+pub(crate) fn context(app: &App, request: &Request, family: Family) -> RequestContext {
+    let arrival = request.extensions().get::<Arrival>().copied();
+    let arrival =
+        arrival.unwrap_or_else(|| Arrival { id: app.ids.next(), at_us: base::clock::boot_us(), client: None });
+    RequestContext { tag: request_rules::tag(request.headers()), ..RequestContext::new(arrival, family) }
+}

@@ -1,0 +1,97 @@
+//! A part of the second step, for keys and teams that have an answer cache: looks whether the same was asked before. A request whose answer is
+//! there goes on as any other, to a target that is the cache, so that it is admitted, charged and written down.
+
+use super::ReadRequest;
+use crate::relay::{CacheStep, Keeper};
+use ::firewall::rules::For;
+use bytes::Bytes;
+use dialects::chat::Usage;
+use dialects::repeatable::depends_on;
+use engine::answer_store::Cached;
+use engine::app::App;
+use engine::attempts::Attempts;
+use engine::off_reactor::off_reactor;
+use engine::request_context::RequestContext;
+use http::HeaderMap;
+use http::header::CACHE_CONTROL;
+use sha2::{Digest, Sha256};
+use store::cache_terms::CacheTerms;
+
+/// Headers that a provider gets and that change no answer, by their beginnings.
+const WITHOUT_EFFECT: [&str; 7] = [
+    "traceparent",
+    "tracestate",
+    "user-agent",
+    "content-type",
+    "x-stainless-",
+    "x-client-request-id",
+    "x-goog-api-client",
+];
+
+/// Looks, and notes for the reply what came of it. `said` is the request before the firewall changed it, whose own values are in the answer.
+pub(super) async fn look(app: &App, read: &mut ReadRequest, said: (&HeaderMap, &Bytes), context: &mut RequestContext) {
+    let terms = app.caches.of(&read.caller).await;
+    let names = [&*read.fit.model, &read.fit.found.model, &read.fit.found.pool.label];
+    let Some(terms) = terms.filter(|terms| names.iter().any(|name| terms.models.allows(name))) else { return };
+    let outcome = match find(app, read, &terms, said, context).await {
+        Some(Cached::Hit(stored, usage, cache_write_percent)) => {
+            let usage = Usage { repeated_at_percent: Some(terms.price_percent), ..usage };
+            read.fit.repeat(usage, cache_write_percent);
+            read.attempts = Attempts::only(app.caches.target.clone());
+            read.cache = Some(Box::new(CacheStep::Hit { stored, usage, cache_write_percent }));
+            "hit"
+        }
+        Some(Cached::Miss(right)) => {
+            read.cache = Some(Box::new(CacheStep::Miss(Keeper::new(right, read.fit.found.pool.clone()))));
+            "miss"
+        }
+        None => "bypass",
+    };
+    app.caches.count(outcome);
+    context.cache = Some(outcome);
+}
+
+async fn find(
+    app: &App,
+    read: &ReadRequest,
+    terms: &CacheTerms,
+    (headers, body): (&HeaderMap, &Bytes),
+    context: &RequestContext,
+) -> Option<Cached> {
+    let wishes = |word: &str| {
+        headers.get_all(CACHE_CONTROL).iter().any(|said| said.to_str().is_ok_and(|said| said.contains(word)))
+    };
+    let is_of_state =
+        read.conversation.as_ref().is_some_and(|conversation| conversation.keeps() || conversation.previous.is_some());
+    // A filter outside may judge the same answer otherwise tomorrow.
+    let is_judged = read.screening.as_ref().is_some_and(|rules| rules.outside.is_some());
+    if wishes("no-store") || is_of_state || is_judged {
+        return None;
+    }
+    let (asked, around) = (read.asked.clone(), around(app, read, terms, context.firewall_version)?);
+    let name =
+        move |body: &[u8]| depends_on(&asked, body).is_none().then(|| around.chain_update(body).finalize().into());
+    let name = off_reactor(body, name).await.ok()??;
+    app.answers.store()?.cached(terms, name, context.arrival.id, wishes("no-cache")).await
+}
+
+/// All beside its body that the answer to a request depends on; none where the firewall's rules changed while it was looked at.
+fn around(app: &App, read: &ReadRequest, terms: &CacheTerms, screened_by: u64) -> Option<Sha256> {
+    let (caller, asked, found, in_force) = (&read.caller, &read.asked, &read.fit.found, app.firewall.now());
+    if in_force.document.as_ref().map_or(0, |document| document.number) != screened_by {
+        return None;
+    }
+    let own = For::Key(caller.key_id);
+    let mut rules = in_force.document.iter().flat_map(|document| document.rules.rules.values());
+    let has_own_rules = rules.any(|rule| rule.modes.contains_key(&own) || rule.allow_for.contains_key(&own));
+    let headers =
+        read.headers.iter().filter(|(name, _)| !WITHOUT_EFFECT.iter().any(|start| name.as_str().starts_with(start)));
+    let mut headers: Vec<_> = headers.map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    headers.sort_by_key(|(name, _)| *name);
+    let whose = (terms.scope.id, terms.begun_at, caller.team, has_own_rules.then_some(caller.key_id));
+    let rights = (&caller.models, caller.scopes, caller.regions(), screened_by);
+    let route = (asked.wire, asked.kind.map(|kind| kind.name), asked.head.stream, read.is_array, &asked.head.model);
+    let model = (&found.model, found.pool.fingerprint, env!("CARGO_PKG_VERSION"));
+    let files = read.upload.as_ref().map(|upload| upload.digest);
+    Some(Sha256::new().chain_update(format!("{whose:?}{rights:?}{route:?}{model:?}{headers:?}{files:?}\n")))
+}

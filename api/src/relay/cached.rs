@@ -1,0 +1,136 @@
+//! Gives an answer of the cache, and copies one for it as it passes. Only what came to a good end is kept, and nothing goes on for the cache's
+//! sake when a client leaves.
+
+use super::is_stream_of;
+use crate::reply::BUFFERING;
+use crate::settlement::{Call, Ending};
+use axum::body::Body;
+use bytes::{Bytes, BytesMut};
+use dialects::Wire;
+use dialects::chat::Usage;
+use dialects::repeatable::Given;
+use engine::answer_store::{AnswerRight, StoredAnswer};
+use engine::off_reactor::off_reactor;
+use engine::routing::Pool;
+use http::{HeaderValue, Response};
+use http_body::{Frame, SizeHint};
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use tokio::runtime::Handle;
+
+/// What the cache does for a request.
+pub(crate) enum CacheStep {
+    /// It has the answer, which used so much.
+    Hit { stored: StoredAnswer, usage: Usage, cache_write_percent: [u64; 2] },
+    /// It keeps the answer.
+    Miss(Keeper),
+}
+
+/// The right to keep an answer; given back when it is dropped.
+pub(crate) struct Keeper {
+    right: Option<AnswerRight>,
+    /// The pool whose configuration is in the answer's name.
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) is_shortened: bool,
+}
+
+impl Keeper {
+    pub(crate) fn new(right: AnswerRight, pool: Arc<Pool>) -> Self {
+        Self { right: Some(right), pool, is_shortened: false }
+    }
+
+    /// Has a reply copied on its way out; `used` is set by its call if that ends well.
+    pub(super) fn copy(self, response: Response<Body>, wire: Wire, used: Used) -> Response<Body> {
+        let (head, body) = response.into_parts();
+        let Some(right) = &self.right else { return Response::from_parts(head, body) };
+        let given = Given { wire, is_stream: is_stream_of(&head.headers), is_shortened: self.is_shortened };
+        let (stored, bytes_max) = (StoredAnswer::of(&head, right.request()), right.bytes_max());
+        let copy = Copy { keeper: self, stored, given, used, bytes: BytesMut::new(), bytes_max };
+        Response::from_parts(head, Body::new(Copied { body, copy: Some(copy) }))
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        if let (Some(right), Ok(runtime)) = (self.right.take(), Handle::try_current()) {
+            runtime.spawn(right.release());
+        }
+    }
+}
+
+/// What an answer used, and what its vendor takes for writing a cache.
+pub(super) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
+
+/// Settles the call, and gives the answer: a stream event by event.
+pub(super) fn give(call: Call, mut stored: StoredAnswer, usage: Usage) -> Response<Body> {
+    let mut rest = stored.take_body();
+    let mut response = stored.into_response();
+    call.end(Ending::Answered { http_status: response.status().as_u16(), usage });
+    if !is_stream_of(response.headers()) {
+        return response.map(|_| Body::from(rest));
+    }
+    response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
+    let events = std::iter::from_fn(move || {
+        let end = memchr::memmem::find(&rest, b"\n\n").map_or(rest.len(), |at| at + 2);
+        (end > 0).then(|| Ok::<_, Infallible>(rest.split_to(end)))
+    });
+    response.map(|_| Body::from_stream(futures_util::stream::iter(events)))
+}
+
+struct Copied {
+    body: Body,
+    /// Gone once it is kept, or cannot be.
+    copy: Option<Copy>,
+}
+
+struct Copy {
+    keeper: Keeper,
+    stored: StoredAnswer,
+    given: Given,
+    used: Used,
+    bytes: BytesMut,
+    bytes_max: usize,
+}
+
+impl Copy {
+    /// The same request waits for this, should it come at once.
+    async fn keep(mut self) {
+        let Some((usage, write_percent)) = self.used.get().copied() else { return };
+        let (bytes, given) = (self.bytes.freeze(), self.given);
+        let whole = bytes.clone();
+        if off_reactor(&bytes, move |_| given.is_whole(&whole)).await == Ok(true)
+            && let Some(right) = self.keeper.right.take()
+        {
+            right.keep(self.stored.having_used(&usage, write_percent), &bytes).await;
+        }
+    }
+}
+
+impl http_body::Body for Copied {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()).map_or(&[][..], |data| data);
+        let fits = |copy: &Copy| copy.bytes.len() + data.len() <= copy.bytes_max && !matches!(frame, Some(Err(_)));
+        self.copy = self.copy.take().filter(fits);
+        self.copy.iter_mut().for_each(|copy| copy.bytes.extend_from_slice(data));
+        if (frame.is_none() || self.body.is_end_stream())
+            && let Some(copy) = self.copy.take()
+        {
+            tokio::spawn(copy.keep());
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

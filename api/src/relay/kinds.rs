@@ -1,0 +1,101 @@
+//! Relays answers of the kinds that are no chats: in one piece, or sound as it comes. Their events go the way of all streams.
+
+use super::{Terms, collect, is, screened};
+use crate::settlement::{Call, EndedBy, Ending};
+use axum::body::Body;
+use bytes::Bytes;
+use dialects::json;
+use dialects::kinds::{Gives, Kind, Told, Unit, with_encoded, without_encoded};
+use engine::error::Error;
+use engine::off_reactor::off_reactor;
+use engine::screening::AnswerRules;
+use engine::upstream::Client;
+use http::{HeaderMap, StatusCode};
+use http_body_util::BodyExt;
+use simdutf8::basic::from_utf8;
+use tokio::time::Instant;
+
+/// Whether an answer with these headers is sound.
+pub(crate) fn is_sound(terms: &Terms, headers: &HeaderMap) -> bool {
+    terms.kind.is_some_and(|kind| kind.gives == Gives::Sound)
+        && !is(headers, b"application/json")
+        && !is(headers, b"text/")
+}
+
+/// Sound goes on as it comes, so that it can be played at once. Where it breaks off, so does the client's connection.
+pub(super) fn sound(client: &Client, call: Call, status: StatusCode, body: reqwest::Body, terms: &Terms) -> Body {
+    let (idle_max, deadline, http_status) = (client.idle_max, terms.deadline, status.as_u16());
+    Body::from_stream(futures_util::stream::try_unfold((call, body), move |(mut call, mut body)| async move {
+        let frame = tokio::time::timeout_at(deadline.min(Instant::now() + idle_max), body.frame()).await;
+        let frame = frame
+            .map_err(|_| Error::UpstreamTimeout)
+            .and_then(|frame| frame.transpose().map_err(|_| Error::UpstreamCut));
+        let usage = call.told(&Told::default());
+        match frame {
+            Ok(Some(frame)) => {
+                call.answer_begins();
+                Ok(Some((frame.into_data().unwrap_or_default(), (call, body))))
+            }
+            Ok(None) => {
+                call.end(Ending::Answered { http_status, usage });
+                Ok(None)
+            }
+            Err(error) => {
+                call.end(Ending::Cut { http_status, usage, by: EndedBy::of(&error) });
+                Err(error)
+            }
+        }
+    }))
+}
+
+/// An answer in one piece.
+pub(super) async fn whole(
+    client: &Client,
+    (mut call, kind): (Call, &'static Kind),
+    status: StatusCode,
+    body: reqwest::Body,
+    terms: &Terms,
+) -> Result<Body, Error> {
+    let read = async {
+        let bytes = collect(client, body, terms.deadline, client.first_byte_max).await?;
+        let (is_json, told) = off_reactor(&bytes, move |bytes| (json::is_object(bytes), Told::of(kind, bytes))).await?;
+        // Only what was heard may come as plain text, or as subtitles.
+        if !is_json && kind.unit != Unit::Second {
+            return Err(Error::UpstreamBroken("is not a JSON object"));
+        }
+        Ok((bytes, is_json, told))
+    };
+    let (bytes, is_json, told) = match read.await {
+        Ok(read) => read,
+        Err(error) => {
+            call.end(Ending::Unknown { by: EndedBy::of(&error) });
+            return Err(error);
+        }
+    };
+    let (http_status, usage) = (status.as_u16(), call.told(&told));
+    let written = match &terms.screening {
+        Some(rules) => Box::pin(texts_screened(rules, bytes, is_json, &mut call)).await,
+        None => Ok(bytes),
+    };
+    call.end(match written {
+        Ok(_) => Ending::Answered { http_status, usage },
+        Err(_) => Ending::Cut { http_status, usage, by: EndedBy::Upstream },
+    });
+    written.map(Body::from)
+}
+
+async fn texts_screened(rules: &AnswerRules, answer: Bytes, is_json: bool, call: &mut Call) -> Result<Bytes, Error> {
+    let Ok(text) = from_utf8(&answer) else { return Ok(answer) };
+    let shown =
+        Bytes::from(if is_json { without_encoded(text) } else { serde_json::json!({ "text": text }).to_string() });
+    let changed = screened(rules, shown.clone(), call).await?;
+    if changed == shown {
+        return Ok(answer);
+    }
+    let changed = String::from_utf8_lossy(&changed);
+    if is_json {
+        return Ok(with_encoded(&changed, text).into());
+    }
+    let changed: serde_json::Value = serde_json::from_str(&changed).map_err(|_| Error::Internal)?;
+    Ok(changed["text"].as_str().unwrap_or_default().to_owned().into())
+}

@@ -1,0 +1,290 @@
+//! WebSockets of clients: the handshake, and what all of them do. Nothing is decided here: each answer on one is a request that goes through
+//! the pipeline, with the headers of the handshake. Source: RFC 6455, 4.2.
+
+mod realtime;
+mod responses;
+
+pub(crate) use realtime::open as open_realtime;
+pub(crate) use responses::open as open_responses;
+
+use crate::{credential, idempotency, inference};
+use axum::body::Body;
+use bytes::Bytes;
+use dialects::Route;
+use dialects::chat::Keep;
+use dialects::sse::{Judge, Scanner};
+use engine::app::App;
+use engine::error::Error;
+use engine::marketplace;
+use engine::request_context::Arrival;
+use futures_util::future::BoxFuture;
+use futures_util::{SinkExt, StreamExt};
+use http::header::{
+    AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
+    SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use store::identity::{Caller, RouteGroup};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{self, Message};
+use tokio_util::sync::CancellationToken;
+
+/// How often the key of a socket is looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// After so much silence a client gets a ping, which keeps proxies patient and finds out a client that is gone.
+const PING_AFTER: Duration = Duration::from_secs(20);
+
+/// A socket ends between two answers once it is this old, as at OpenAI.
+const LASTS: Duration = Duration::from_secs(3_600);
+
+/// How long a client may take to answer the frame that closes.
+const CLOSED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Browsers can set no header, and name their key as a protocol. Source: OpenAI, "Realtime API with WebSocket".
+const KEY_PROTOCOL: &str = "openai-insecure-api-key.";
+
+/// Stands in the extensions of a request that may become a WebSocket. What serves that runs in the task of its connection afterwards, so that it
+/// counts among connections, and a node that drains waits for it.
+#[derive(Clone)]
+pub(crate) struct Handover {
+    serving: Arc<Mutex<Option<BoxFuture<'static, ()>>>>,
+    stopping: CancellationToken,
+}
+
+impl Handover {
+    pub(crate) fn new(stopping: CancellationToken) -> Self {
+        Self { serving: Arc::default(), stopping }
+    }
+
+    /// Serves the WebSocket that the connection has become, if it has.
+    pub(crate) async fn serve(self) {
+        let serving = self.serving.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(serving) = serving {
+            serving.await;
+        }
+    }
+}
+
+/// Whether a request asks for one.
+pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
+    headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
+/// A client's wish for one.
+struct Handshake {
+    asker: Asker,
+    accept: HeaderValue,
+    /// The protocol that is agreed on, where the client offers some.
+    protocol: Option<HeaderValue>,
+    upgrade: OnUpgrade,
+    handover: Handover,
+}
+
+/// Who asks on a socket.
+#[derive(Clone)]
+struct Asker {
+    app: Arc<App>,
+    headers: Arc<HeaderMap>,
+    uri: Uri,
+    client: Option<IpAddr>,
+}
+
+impl Handshake {
+    /// # Errors
+    /// [`Error::Invalid`] where it is none.
+    fn of(app: Arc<App>, request: Request<Body>) -> Result<Self, Error> {
+        let (mut head, _) = request.into_parts();
+        let is_known = head.headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
+        let key = head.headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_known && is_wanted(&head.headers));
+        let accept = key.and_then(|key| HeaderValue::try_from(derive_accept_key(key.as_bytes())).ok());
+        let (Some(accept), Some(upgrade), Some(handover)) =
+            (accept, head.extensions.remove(), head.extensions.remove())
+        else {
+            return Err(Error::invalid("Upgrade", "this is no handshake of a WebSocket of version 13 over HTTP/1.1"));
+        };
+        let offered = head.headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
+        let offered: Vec<&str> = offered.flat_map(|list| list.split(',')).map(str::trim).collect();
+        let protocol = offered.contains(&"realtime").then(|| HeaderValue::from_static("realtime"));
+        let key = offered
+            .iter()
+            .find_map(|name| HeaderValue::try_from(format!("Bearer {}", name.strip_prefix(KEY_PROTOCOL)?)).ok());
+        let is_of_handshake = |name: &str| {
+            name.starts_with("sec-websocket-")
+                || [CONNECTION.as_str(), UPGRADE.as_str(), CONTENT_LENGTH.as_str(), idempotency::KEY].contains(&name)
+        };
+        let others = head.headers.iter().filter(|(name, _)| !is_of_handshake(name.as_str()));
+        let mut headers: HeaderMap = others.map(|(name, value)| (name.clone(), value.clone())).collect();
+        headers.remove(marketplace::PASS);
+        headers.extend(key.map(|key| (AUTHORIZATION, key)));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let client = head.extensions.get::<Arrival>().and_then(|arrival| arrival.client);
+        Ok(Self {
+            asker: Asker { app, headers: Arc::new(headers), uri: head.uri, client },
+            accept,
+            protocol,
+            upgrade,
+            handover,
+        })
+    }
+
+    /// Says yes with these headers; `serve` gets the socket once the client has that.
+    fn accept<F>(
+        self,
+        mut headers: HeaderMap,
+        serve: impl FnOnce(Asker, ClientSocket) -> F + Send + 'static,
+    ) -> Response<Body>
+    where
+        F: Future<Output = ()> + Send,
+    {
+        let Self { asker, accept, protocol, upgrade, handover } = self;
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+        headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
+        headers.extend(protocol.map(|protocol| (SEC_WEBSOCKET_PROTOCOL, protocol)));
+        let stopping = handover.stopping.clone();
+        let serving = async move {
+            let Ok(stream) = upgrade.await else { return };
+            let most = Some(asker.app.bodies.bytes_max);
+            let config =
+                WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
+            let stream = WebSocketStream::from_raw_socket(TokioIo::new(stream), Role::Server, Some(config)).await;
+            let (now, mut looks) = (Instant::now(), tokio::time::interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY));
+            looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            serve(asker, ClientSocket { stream, stopping, looks, opened: now, last_sent: now }).await;
+        };
+        *handover.serving.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(serving));
+        let mut response = Response::new(Body::empty());
+        (*response.status_mut(), *response.headers_mut()) = (StatusCode::SWITCHING_PROTOCOLS, headers);
+        response
+    }
+}
+
+impl Asker {
+    /// A request with the headers of the handshake, and an id of its own.
+    fn request(&self, body: Bytes) -> Request<Body> {
+        let mut request = Request::new(Body::from(body));
+        (*request.method_mut(), *request.uri_mut()) = (Method::POST, self.uri.clone());
+        *request.headers_mut() = (*self.headers).clone();
+        request.extensions_mut().insert(self.arrival());
+        request
+    }
+
+    fn arrival(&self) -> Arrival {
+        Arrival { id: self.app.ids.next(), at_us: base::clock::boot_us(), client: self.client }
+    }
+
+    /// Takes a request through the pipeline.
+    fn ask(&self, route: Route, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send + use<> {
+        inference::infer(self.app.clone(), route, Box::new(request))
+    }
+
+    /// Whose key it is, now.
+    async fn caller(&self, group: RouteGroup) -> Result<Arc<Caller>, Error> {
+        credential::caller(&self.app.identity, &self.headers, &self.uri, group, self.client).await
+    }
+
+    /// Why its key is good no more, if that is known.
+    async fn has_ended(&self, group: RouteGroup) -> Option<Error> {
+        self.caller(group).await.err().filter(|error| error.retry_after().is_none())
+    }
+}
+
+/// A client's socket.
+struct ClientSocket {
+    stream: WebSocketStream<TokioIo<Upgraded>>,
+    stopping: CancellationToken,
+    looks: Interval,
+    opened: Instant,
+    last_sent: Instant,
+}
+
+/// What happens at a client's socket.
+enum Heard {
+    Text(Bytes),
+    /// It is time to look at its key, and at whether it is to end.
+    Look,
+    TooLarge,
+    Gone,
+}
+
+impl ClientSocket {
+    /// What comes next; messages only while it `listens`.
+    async fn next(&mut self, listens: bool) -> Heard {
+        loop {
+            tokio::select! {
+                _ = self.looks.tick() => return Heard::Look,
+                message = self.stream.next(), if listens => match message {
+                    Some(Ok(Message::Text(text))) => return Heard::Text(text.into()),
+                    Some(Ok(Message::Binary(bytes))) => return Heard::Text(bytes),
+                    Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
+                    Some(Err(tungstenite::Error::Capacity(_))) => return Heard::TooLarge,
+                    Some(Ok(Message::Close(_)) | Err(_)) | None => return Heard::Gone,
+                },
+            }
+        }
+    }
+
+    /// Whether it is to end as soon as no answer runs.
+    fn is_due(&self) -> bool {
+        self.stopping.is_cancelled() || self.opened.elapsed() >= LASTS
+    }
+
+    /// Whether the client is still there.
+    async fn send(&mut self, event: impl Into<tungstenite::Utf8Bytes>) -> bool {
+        self.last_sent = Instant::now();
+        self.stream.send(Message::Text(event.into())).await.is_ok()
+    }
+
+    async fn keep_open(&mut self) -> bool {
+        if self.last_sent.elapsed() < PING_AFTER {
+            return true;
+        }
+        self.last_sent = Instant::now();
+        self.stream.send(Message::Ping(Bytes::new())).await.is_ok()
+    }
+
+    /// Ends it, and waits a moment for the client to say the same: what is unread when a connection closes takes the last events with it.
+    async fn close(mut self, code: CloseCode, reason: &'static str) {
+        let closed = async {
+            let _ = self.stream.close(Some(CloseFrame { code, reason: reason.into() })).await;
+            while let Some(Ok(_)) = self.stream.next().await {}
+        };
+        let _ = tokio::time::timeout(CLOSED_WITHIN, closed).await;
+    }
+}
+
+/// Cuts server-sent events into the data of each.
+struct Events(Scanner);
+
+impl Events {
+    /// Whoever wrote them has bounded their size.
+    fn new() -> Self {
+        Self(Scanner::new(usize::MAX))
+    }
+
+    fn of(&mut self, chunk: Bytes) -> Vec<String> {
+        struct Gathered(Vec<String>);
+        impl Judge for Gathered {
+            fn judge(&mut self, data: &[u8]) -> Keep {
+                self.0.extend(data.starts_with(b"{").then(|| String::from_utf8_lossy(data).into_owned()));
+                Keep::All
+            }
+            fn is_done(&self) -> bool {
+                false
+            }
+        }
+        let mut gathered = Gathered(Vec::new());
+        let _ = self.0.push(chunk, &mut gathered);
+        gathered.0
+    }
+}

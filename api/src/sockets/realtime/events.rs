@@ -1,0 +1,299 @@
+//! What becomes of each event of a conversation by voice. Most pass as they are.
+
+use super::running::Running;
+use super::settings::OWN_UPDATE;
+use super::{Conversation, End};
+use crate::relay::{HeldCall, Line};
+use crate::request_rules;
+use crate::settlement::Ending;
+use axum::body::Body;
+use dialects::chat::Usage;
+use dialects::kinds::{Attached, Kind, REALTIME, REALTIME_TRANSCRIPTION, Told, with_encoded, without_encoded};
+use dialects::tokens::Meter;
+use dialects::{Family, Route, Wire};
+use engine::error::Error;
+use engine::request_context::RequestContext;
+use http::{HeaderValue, Response};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use store::identity::RouteGroup;
+use tokio_tungstenite::tungstenite::Message;
+
+/// A token of a speaker's voice lasts so long. Source: OpenAI, "Managing costs" of the Realtime API.
+const HEARD_MS_PER_TOKEN: u64 = 100;
+
+/// The highest cap that a provider takes as a number. Source: `realtime_response_create_params.py` of OpenAI's SDK.
+const CAP_MAX: u64 = 4_096;
+
+/// What is looked at of every event. Sound is most of them, and is not copied.
+#[derive(Deserialize)]
+struct Head<'a> {
+    r#type: String,
+    response_id: Option<String>,
+    item_id: Option<String>,
+    audio_start_ms: Option<u64>,
+    audio_end_ms: Option<u64>,
+    #[serde(borrow)]
+    audio: Option<&'a RawValue>,
+    #[serde(borrow)]
+    delta: Option<&'a RawValue>,
+    #[serde(borrow)]
+    response: Option<&'a RawValue>,
+}
+
+fn letters(sound: Option<&RawValue>) -> u64 {
+    sound.map_or(0, |sound| sound.get().len().saturating_sub(2) as u64)
+}
+
+impl Conversation {
+    pub(super) async fn of_client(&mut self, event: &[u8]) -> Result<(), End> {
+        let read =
+            std::str::from_utf8(event).ok().and_then(|text| Some((text, serde_json::from_str::<Head<'_>>(text).ok()?)));
+        let Some((text, head)) = read.filter(|(text, _)| text.trim_start().starts_with('{')) else {
+            self.refuse(&Error::invalid("type", "an event is a JSON object with one `type`"), &Value::Null).await;
+            return Ok(());
+        };
+        match head.r#type.as_str() {
+            "input_audio_buffer.append" => {
+                self.buffered += letters(head.audio);
+                return self.tell_provider(text.to_owned()).await;
+            }
+            "input_audio_buffer.clear" => self.buffered = 0,
+            // It asks behind its own commit, of which the provider has said nothing yet.
+            "input_audio_buffer.commit" => {
+                self.new_tokens += self.settings.heard_ms(self.buffered) / HEARD_MS_PER_TOKEN
+            }
+            _ => {}
+        }
+        let without_sound = without_encoded(text);
+        self.new_tokens += self.settings.heard_ms((text.len() - without_sound.len()) as u64) / HEARD_MS_PER_TOKEN;
+        let mut said: Value = serde_json::from_str(text).unwrap_or_default();
+        if head.r#type == "response.create" {
+            self.ask_for_answer(said);
+            return Ok(());
+        }
+        let screened = match self.screened(&without_sound).await {
+            Ok(screened) => screened,
+            Err(error) => {
+                self.refuse(&error, &said["event_id"]).await;
+                return Ok(());
+            }
+        };
+        let mut meter = Meter::new(self.line.found.pool.tokenizer);
+        dialects::json::texts(&without_sound, &mut |piece| meter.add(piece));
+        self.new_tokens += meter.tokens();
+        if let Some(screened) = screened {
+            said = serde_json::from_str(&with_encoded(&screened, text)).unwrap_or_default();
+        }
+        if let Some(session) = said.get_mut("session").filter(|_| head.r#type == "session.update") {
+            self.settings.for_provider(session, &self.line.target.model_named(&self.line.found.model));
+        }
+        self.tell_provider(said.to_string()).await
+    }
+
+    /// An event as the firewall lets it go on, where that is another one.
+    async fn screened(&mut self, event: &str) -> Result<Option<String>, Error> {
+        let (app, route) = (&self.asker.app, Route::of_kind(&REALTIME));
+        let caller = self.asker.caller(RouteGroup::Audio).await?;
+        let body = bytes::Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.line.model)));
+        let asked = Arc::new(Wire::head(&route, &body)?);
+        let mut context = RequestContext::new(self.asker.arrival(), Family::Openai);
+        let of = (&caller, self.line.found.pool.tokenizer);
+        let (asked, changed, _) = request_rules::screened(app, &route, of, asked, body.clone(), &mut context).await?;
+        Ok(asked.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
+    }
+
+    /// A request on this conversation's line. One that `waits` for no capacity is about what has begun already.
+    fn request(
+        &self,
+        kind: &'static Kind,
+        body: &Value,
+        attached: Attached,
+        waits: bool,
+    ) -> impl Future<Output = Response<Body>> + use<> {
+        let mut request = self.asker.request(body.to_string().into());
+        request.extensions_mut().insert(Arc::new(Line { attached, ..self.line.clone() }));
+        if !waits {
+            request.headers_mut().insert("x-tokligence-timeout-ms", HeaderValue::from_static("1000"));
+        }
+        self.asker.ask(Route::of_kind(kind), request)
+    }
+
+    fn answer_request(&self, response: &Value, waits: bool) -> impl Future<Output = Response<Body>> + use<> {
+        let named = ["max_output_tokens", "max_response_output_tokens"].iter().find_map(|name| response.get(name));
+        let cap = named.map_or(self.settings.cap(), Value::as_u64);
+        let body = json!({ "model": self.line.model, "max_output_tokens": cap, "response": response });
+        self.request(
+            &REALTIME,
+            &body,
+            Attached { tokens: self.known_tokens + self.new_tokens, ..Attached::default() },
+            waits,
+        )
+    }
+
+    fn ask_for_answer(&mut self, mut event: Value) {
+        if !event["event_id"].is_string() {
+            event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
+        }
+        if !event["response"].is_object() {
+            event["response"] = json!({});
+        }
+        let reply = self.answer_request(&event["response"], true);
+        self.admitting.push_back(Box::pin(async move { (event, reply.await) }));
+    }
+
+    /// Asks the provider for an answer that has capacity, with the cap that is held for it.
+    pub(super) async fn admitted(&mut self, mut event: Value, mut reply: Response<Body>) -> Result<(), End> {
+        let Some(held) = HeldCall::take(&mut reply) else {
+            self.is_spent |= self.pass_refusal(reply, &event["event_id"]).await;
+            return Ok(());
+        };
+        let mut screened: Value = serde_json::from_slice(&held.on.body).unwrap_or_default();
+        event["response"] = screened["response"].take();
+        if let Some(cap) =
+            held.on.cap.filter(|cap| screened["max_output_tokens"] != *cap && event["response"].is_object())
+        {
+            event["response"]["max_output_tokens"] = cap.min(CAP_MAX).into();
+        }
+        self.asked.push_back((event["event_id"].clone(), Running::new(held)));
+        self.tell_provider(event.to_string()).await
+    }
+
+    pub(super) async fn of_provider(&mut self, message: Option<Message>) -> Result<(), End> {
+        let text = match message {
+            Some(Message::Text(text)) => text,
+            Some(Message::Close(_)) | None => return Err(End::ProviderLeft),
+            Some(_) => return Ok(()),
+        };
+        let Ok(head) = serde_json::from_str::<Head<'_>>(&text) else { return self.tell_client(text.to_string()).await };
+        let item = head.item_id.clone().unwrap_or_default();
+        match head.r#type.as_str() {
+            "session.created" | "session.updated" | "error" => return self.of_session(&text).await,
+            "input_audio_buffer.speech_started" => self.speech_began_ms = head.audio_start_ms.unwrap_or(0),
+            "input_audio_buffer.speech_stopped" => {
+                self.speech_ms = Some(head.audio_end_ms.unwrap_or(0).saturating_sub(self.speech_began_ms));
+            }
+            "input_audio_buffer.committed" if !self.is_ending => {
+                self.tell_client(text.to_string()).await?;
+                return self.committed(item).await;
+            }
+            "conversation.item.input_audio_transcription.completed" => {
+                if let Some(HeldCall { call, .. }) = self.transcribing.remove(&item) {
+                    let usage = call.told(&Told::of(&REALTIME_TRANSCRIPTION, text.as_bytes()));
+                    call.end(Ending::Answered { http_status: 200, usage });
+                }
+            }
+            "conversation.item.input_audio_transcription.failed" => {
+                if let Some(HeldCall { call, .. }) = self.transcribing.remove(&item) {
+                    call.end(Ending::Answered { http_status: 400, usage: Usage::default() });
+                }
+            }
+            name if name.starts_with("response.") => return self.of_answer(&head, &text).await,
+            _ => {}
+        }
+        self.tell_client(text.to_string()).await
+    }
+
+    async fn of_session(&mut self, text: &str) -> Result<(), End> {
+        let mut event: Value = serde_json::from_str(text).unwrap_or_default();
+        if event["type"] == "error" {
+            let about = &event["error"]["event_id"];
+            if about == OWN_UPDATE {
+                self.awaits_update = false;
+                return Ok(());
+            }
+            let refused = self.asked.iter().position(|(id, _)| id == about).and_then(|at| self.asked.remove(at));
+            refused.into_iter().for_each(|(_, answer)| answer.refused());
+        } else if !std::mem::replace(&mut self.has_begun, true) {
+            if let Some(update) = self.settings.begin(&event["session"]) {
+                self.awaits_update = true;
+                self.tell_provider(update.to_string()).await?;
+            }
+        } else {
+            self.settings.for_client(&mut event["session"]);
+            if std::mem::take(&mut self.awaits_update) {
+                return Ok(());
+            }
+        }
+        self.tell_client(event.to_string()).await
+    }
+
+    /// What was said has become an item: it is written down, and answered where the speaker's silence ended it.
+    async fn committed(&mut self, item: String) -> Result<(), End> {
+        let (speech_ms, buffered) = (self.speech_ms.take(), std::mem::take(&mut self.buffered));
+        let milliseconds = speech_ms.unwrap_or_else(|| self.settings.heard_ms(buffered));
+        self.new_tokens += speech_ms.unwrap_or(0).div_ceil(HEARD_MS_PER_TOKEN);
+        if let Some(model) = self.settings.transcribed_by() {
+            let attached = Attached { milliseconds, is_guessed: true, ..Attached::default() };
+            let mut reply = self.request(&REALTIME_TRANSCRIPTION, &json!({ "model": model }), attached, false).await;
+            let Some(held) = HeldCall::take(&mut reply) else {
+                // It would go on being written down, uncounted.
+                self.pass_refusal(reply, &Value::Null).await;
+                return Err(End::Refused);
+            };
+            self.transcribing.insert(item, held);
+        }
+        if speech_ms.is_some() && self.settings.asks_for_answers() {
+            self.ask_for_answer(json!({ "type": "response.create" }));
+        }
+        Ok(())
+    }
+
+    async fn of_answer(&mut self, head: &Head<'_>, text: &str) -> Result<(), End> {
+        let response = head.response.map(RawValue::get);
+        let id = head.response_id.clone().or_else(|| dialects::responses::items::id(response?)).unwrap_or_default();
+        if head.r#type == "response.created" {
+            self.created(&id).await?;
+        }
+        let Some(answer) = self.running.get_mut(&id) else { return self.tell_client(text.to_owned()).await };
+        let events = if matches!(head.r#type.as_str(), "response.output_audio.delta" | "response.audio.delta") {
+            answer.spoke(self.settings.spoken_ms(letters(head.delta)));
+            Ok(vec![text.to_owned()])
+        } else {
+            head.delta
+                .map(RawValue::get)
+                .into_iter()
+                .filter(|delta| delta.starts_with('"'))
+                .for_each(|delta| answer.wrote(delta));
+            if self.is_ending { Ok(Vec::new()) } else { answer.screened(text) }
+        };
+        if head.r#type == "response.done" {
+            let tokens = self.running.remove(&id).map_or(0, |answer| answer.done(response.unwrap_or_default()));
+            if tokens > self.known_tokens {
+                (self.known_tokens, self.new_tokens) = (tokens, 0);
+            }
+        } else if answer.passes_its_cap() {
+            self.cancel(&id).await?;
+        }
+        match events {
+            Ok(events) => {
+                for event in events {
+                    self.tell_client(event).await?;
+                }
+                Ok(())
+            }
+            Err(blocked) => self.end_with(&blocked).await,
+        }
+    }
+
+    /// An answer has begun: one that was asked for, or one of the provider's own, as after a long silence, which is admitted now.
+    async fn created(&mut self, id: &str) -> Result<(), End> {
+        let mut answer = match self.asked.pop_front() {
+            Some((_, answer)) => answer,
+            None => {
+                let mut reply = self.answer_request(&json!({}), false).await;
+                let Some(held) = HeldCall::take(&mut reply) else {
+                    self.cancel(id).await?;
+                    self.pass_refusal(reply, &Value::Null).await;
+                    return Err(End::Refused);
+                };
+                Running::new(held)
+            }
+        };
+        answer.begins(id);
+        self.running.insert(id.to_owned(), answer);
+        if self.is_ending { self.cancel(id).await } else { Ok(()) }
+    }
+}

@@ -1,0 +1,268 @@
+//! Responses over a WebSocket. Each `response.create` is a request like one over HTTP, so that every provider serves it. The connection
+//! remembers the last response of each lane, from which the next may go on although nothing is stored.
+
+use super::{Asker, ClientSocket, Events, Handshake, Heard};
+use crate::{inference, pipeline, reply};
+use axum::body::Body;
+use bytes::Bytes;
+use dialects::responses::socket::{self, Create, Meaning};
+use dialects::{Family, Route, Wire};
+use engine::app::App;
+use engine::envelope;
+use engine::error::Error;
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body_util::BodyExt;
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use store::identity::RouteGroup;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+
+/// So many responses run on one connection at a time, so many more wait, and so many are remembered.
+const RUNNING_MAX: usize = 16;
+const WAITING_MAX: usize = 16;
+const REMEMBERED_MAX: usize = 32;
+
+/// What names the WebSocket's version in `openai-beta`, which is not for a provider over HTTP.
+const BETA: &str = "responses_websockets";
+
+type Lane = Option<String>;
+
+/// Takes up a client's wish for one.
+pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body> {
+    let mut context = inference::context(&app, &request, Family::Openai);
+    let opened = async {
+        let mut handshake = Handshake::of(app.clone(), request)?;
+        context.caller = Some(handshake.asker.caller(RouteGroup::Chat).await?);
+        without_beta(Arc::make_mut(&mut handshake.asker.headers));
+        Ok(handshake.accept(HeaderMap::new(), serve))
+    };
+    let outcome = opened.await;
+    reply::finish(&app, &context, outcome)
+}
+
+fn without_beta(headers: &mut HeaderMap) {
+    let said =
+        headers.get_all("openai-beta").iter().filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
+    let others = said.map(str::trim).filter(|beta| !beta.starts_with(BETA)).collect::<Vec<_>>().join(",");
+    headers.remove("openai-beta");
+    if let Some(others) = HeaderValue::try_from(others).ok().filter(|others| !others.is_empty()) {
+        headers.insert("openai-beta", others);
+    }
+}
+
+/// The last response of a lane.
+struct Remembered {
+    lane: Lane,
+    id: String,
+    /// All items of its conversation since the response that is `kept`, as a JSON array.
+    items: Bytes,
+    kept: Option<String>,
+}
+
+/// What an answer that runs has for the connection.
+enum Said {
+    Event(String),
+    Over(Lane, Option<Remembered>),
+}
+
+struct Connection {
+    asker: Asker,
+    /// Dropping them ends their calls.
+    answers: JoinSet<()>,
+    running: HashSet<Lane>,
+    /// Each with the room that it takes among the bodies of its key.
+    waiting: VecDeque<(Create, Bytes)>,
+    remembered: VecDeque<Remembered>,
+    says: mpsc::Sender<Said>,
+    key_id: [u8; 16],
+}
+
+async fn serve(asker: Asker, mut client: ClientSocket) {
+    let (says, mut said) = mpsc::channel(16);
+    let key_id = asker.caller(RouteGroup::Chat).await.map_or([0; 16], |caller| caller.key_id);
+    let (answers, running, waiting, remembered) = Default::default();
+    let mut connection = Connection { asker, answers, running, waiting, remembered, says, key_id };
+    let stopping = client.stopping.clone();
+    let (code, reason) = loop {
+        if !client.is_due() {
+            connection.begin_waiting();
+        } else if connection.running.is_empty() {
+            // Clients know this code, and ask again on a new connection.
+            for (create, _) in std::mem::take(&mut connection.waiting) {
+                client.send(connection.refusal(&Error::SocketEnds, create.lane.as_deref())).await;
+            }
+            break (CloseCode::Restart, "open a new connection");
+        }
+        let is_there = tokio::select! {
+            () = stopping.cancelled(), if !stopping.is_cancelled() => true,
+            Some(said) = said.recv() => match said {
+                Said::Event(event) => client.send(event).await,
+                Said::Over(lane, remembered) => {
+                    connection.end(&lane, remembered);
+                    true
+                }
+            },
+            heard = client.next(connection.waiting.len() < WAITING_MAX) => match heard {
+                Heard::Text(event) => match connection.take(&event) {
+                    Ok(()) => true,
+                    Err((error, lane)) => client.send(connection.refusal(&error, lane.as_deref())).await,
+                },
+                Heard::Look => match connection.asker.has_ended(RouteGroup::Chat).await {
+                    Some(error) => {
+                        client.send(connection.refusal(&error, None)).await;
+                        break (CloseCode::Policy, "the key is good no more");
+                    }
+                    None => client.keep_open().await,
+                },
+                Heard::TooLarge => {
+                    let error = Error::BodyTooLarge { limit: connection.asker.app.bodies.bytes_max };
+                    client.send(connection.refusal(&error, None)).await;
+                    break (CloseCode::Size, "the event is too large");
+                }
+                Heard::Gone => false,
+            },
+        };
+        if !is_there {
+            break (CloseCode::Normal, "");
+        }
+    };
+    connection.answers.shutdown().await;
+    client.close(code, reason).await;
+}
+
+impl Connection {
+    fn take(&mut self, event: &[u8]) -> Result<(), (Error, Lane)> {
+        let mut create = Create::read(event).map_err(|error| (error.into(), None))?;
+        let body = self.asker.app.bodies.memory.own(self.key_id, std::mem::take(&mut create.body).into());
+        let body = body.map_err(|error| (error, create.lane.clone()))?;
+        self.waiting.push_back((create, body));
+        Ok(())
+    }
+
+    /// Begins those whose lanes are free, in their order.
+    fn begin_waiting(&mut self) {
+        while self.running.len() < RUNNING_MAX
+            && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.lane))
+            && let Some((create, body)) = self.waiting.remove(at)
+        {
+            let before = self.remembered.iter().find(|known| Some(&known.id) == create.previous.as_ref());
+            let before = before.map(|known| (known.items.clone(), known.kept.clone()));
+            self.running.insert(create.lane.clone());
+            let answer = Answer {
+                asker: self.asker.clone(),
+                says: self.says.clone(),
+                lane: create.lane.clone(),
+                key_id: self.key_id,
+            };
+            self.answers.spawn(answer.run(create, body, before));
+        }
+    }
+
+    fn end(&mut self, lane: &Lane, remembered: Option<Remembered>) {
+        self.running.remove(lane);
+        while self.answers.try_join_next().is_some() {}
+        if let Some(remembered) = remembered {
+            self.remembered.retain(|known| known.lane != *lane);
+            self.remembered.push_front(remembered);
+            self.remembered.truncate(REMEMBERED_MAX);
+        }
+    }
+
+    fn refusal(&self, error: &Error, lane: Option<&str>) -> String {
+        socket::in_lane(envelope::socket_event(error, self.asker.app.ids.next()), lane)
+    }
+}
+
+/// One response on its way.
+struct Answer {
+    asker: Asker,
+    says: mpsc::Sender<Said>,
+    lane: Lane,
+    key_id: [u8; 16],
+}
+
+impl Answer {
+    async fn run(self, create: Create, body: Bytes, before: Option<(Bytes, Option<String>)>) {
+        let remembered = match self.respond(create, body, before).await {
+            Ok(remembered) => remembered,
+            Err(error) => {
+                self.say(envelope::socket_event(&error, self.asker.app.ids.next())).await;
+                None
+            }
+        };
+        let _ = self.says.send(Said::Over(self.lane.clone(), remembered)).await;
+    }
+
+    async fn respond(
+        &self,
+        mut create: Create,
+        mut body: Bytes,
+        before: Option<(Bytes, Option<String>)>,
+    ) -> Result<Option<Remembered>, Error> {
+        let app = &self.asker.app;
+        if let Some((items, kept)) = before {
+            let go_on = move |body: &[u8]| {
+                create.body = String::from_utf8_lossy(body).into_owned();
+                create.go_on_from(&items, kept).map(|()| create)
+            };
+            create = engine::off_reactor::off_reactor(&body, go_on).await??;
+            body = std::mem::take(&mut create.body).into();
+        }
+        let end = match create.generates {
+            true => {
+                self.relay(self.asker.ask(Route::of(Wire::Responses), self.asker.request(body.clone())).await).await
+            }
+            false => Some(self.warm_up(&create).await?),
+        };
+        // What the gateway stores anyway is found there.
+        let is_stored = create.generates && create.store && app.responses_config.store;
+        let Some((id, output)) = end.filter(|_| !is_stored) else { return Ok(None) };
+        let items = engine::off_reactor::off_reactor(&body, move |body| socket::conversation(body, &output)).await?;
+        // Without room for it, the client is told that the response is unknown, and says all again.
+        let items = items.filter(|items| items.len() <= app.bodies.bytes_max);
+        let items = items.and_then(|items| app.bodies.memory.own(self.key_id, items.into()).ok());
+        Ok(items.map(|items| Remembered { lane: self.lane.clone(), id, items, kept: create.previous }))
+    }
+
+    /// Agents say their instructions ahead. No provider is asked, and nothing is charged.
+    async fn warm_up(&self, create: &Create) -> Result<(String, Vec<String>), Error> {
+        let caller = self.asker.caller(RouteGroup::Chat).await?;
+        pipeline::find(&self.asker.app, &caller, &create.model)?;
+        let id = self.asker.app.ids.next().to_string().replace("req_", "resp_");
+        for event in socket::without_output(&id, &create.model, base::clock::wall_us() / 1_000_000) {
+            self.say(event).await;
+        }
+        Ok((id, Vec::new()))
+    }
+
+    /// Sends a reply on, event by event; gives the id and the items of its response, if it came to one.
+    async fn relay(&self, reply: Response<Body>) -> Option<(String, Vec<String>)> {
+        if !crate::relay::is_stream_of(reply.headers()) {
+            self.say(envelope::as_socket_event(reply).await.to_string()).await;
+            return None;
+        }
+        let (mut body, mut events, mut items, mut end) = (reply.into_body(), Events::new(), Vec::new(), None);
+        while let Some(Ok(frame)) = body.frame().await {
+            for mut event in events.of(frame.into_data().unwrap_or_default()) {
+                match socket::meaning(&event) {
+                    Meaning::Item(item) => items.push(item),
+                    Meaning::End(id, output) => {
+                        end = Some((id, if output.is_empty() { std::mem::take(&mut items) } else { output }));
+                    }
+                    // A stream over HTTP ends behind it; here Codex would wait for more, unless it has a status.
+                    Meaning::Error => event.insert_str(1, "\"status\":502,"),
+                    Meaning::Other => {}
+                }
+                self.say(event).await;
+            }
+        }
+        end
+    }
+
+    async fn say(&self, event: String) {
+        // A connection that is gone ends this task.
+        let _ = self.says.send(Said::Event(socket::in_lane(event, self.lane.as_deref()))).await;
+    }
+}

@@ -1,0 +1,175 @@
+//! What a call of a kind may use at worst, and what it did use by all that is known at its end.
+
+use super::request::is_numbers;
+use super::{Gives, Kind, Told, Unit};
+use crate::chat::{Basis, Units, Usage};
+use crate::fields::{Members, elements};
+use crate::json;
+use crate::tokens::{Meter, Tokenizer};
+use serde_json::Value;
+
+/// No call has more of any unit: 277 hours are as many milliseconds.
+const AMOUNT_MAX: u64 = 1_000_000_000;
+
+/// What a request has beside its text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attached {
+    /// Files of its form.
+    pub files: u64,
+    /// How long its recordings are.
+    pub milliseconds: u64,
+    /// Whether that goes by their size.
+    pub is_guessed: bool,
+    /// Tokens of a conversation that the provider holds.
+    pub tokens: u64,
+}
+
+/// A request, as a row of the table looks at it. Of a member that stands there twice the one counts that asks for more.
+pub(super) struct Asked<'a> {
+    kind: &'static Kind,
+    members: Members<'a>,
+    tokenizer: Tokenizer,
+    pub(super) attached: Attached,
+}
+
+/// What a row holds back.
+pub(super) struct Worst {
+    /// Of its unit.
+    pub(super) amount: u64,
+    /// What it is where the answer does not tell, if the request does.
+    pub(super) sure: Option<u64>,
+    /// Tokens of text that are read.
+    pub(super) prompt: u64,
+    /// Tokens of sound or pictures that are read.
+    pub(super) media_prompt: u64,
+    /// Tokens that are written.
+    pub(super) completion: u64,
+}
+
+impl Worst {
+    pub(super) fn exactly(amount: u64) -> Self {
+        Self { amount, sure: Some(amount), prompt: 0, media_prompt: 0, completion: 0 }
+    }
+}
+
+impl Asked<'_> {
+    fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.members.0.iter().filter(move |(known, _)| known == name).map(|(_, raw)| *raw)
+    }
+
+    pub(super) fn word(&self, name: &str) -> Option<String> {
+        self.all(name).filter_map(|raw| serde_json::from_str::<String>(raw).ok()).max_by_key(String::len)
+    }
+
+    /// A number, which stands in quotes where it came in a form.
+    pub(super) fn number(&self, name: &str) -> Option<f64> {
+        let numbers = self.all(name).filter_map(|raw| raw.trim_matches('"').trim().parse::<f64>().ok());
+        numbers.filter(|number| number.is_finite()).reduce(f64::max)
+    }
+
+    pub(super) fn value(&self, name: &str) -> Option<Value> {
+        serde_json::from_str(self.all(name).last()?).ok()
+    }
+
+    pub(super) fn length(&self, name: &str) -> Option<u64> {
+        self.all(name).filter_map(|raw| Some(elements("", raw).ok()?.len() as u64)).max()
+    }
+
+    /// The tokens of each text of a member that has one or several.
+    pub(super) fn tokens_of_each(&self, name: &str) -> Vec<u64> {
+        let each = |raw| match elements("", raw) {
+            Ok(all) if !is_numbers(raw) => all.iter().map(|one| self.tokens(one.raw)).collect(),
+            _ => vec![self.tokens(raw)],
+        };
+        self.all(name).flat_map(each).collect()
+    }
+
+    /// The tokens of all that the model reads.
+    pub(super) fn text_tokens(&self) -> u64 {
+        self.kind.texts.iter().flat_map(|name| self.tokens_of_each(name)).sum()
+    }
+
+    fn tokens(&self, raw: &str) -> u64 {
+        if is_numbers(raw) {
+            return memchr::memchr_iter(b',', raw.as_bytes()).count() as u64 + 1;
+        }
+        let mut meter = Meter::new(self.tokenizer);
+        json::written(raw, &mut |piece| meter.add(piece));
+        meter.tokens()
+    }
+}
+
+/// What is known of a call before it is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Measure {
+    /// What it is.
+    pub kind: &'static Kind,
+    /// The most that it may use. What a cap bounds comes on top.
+    pub worst: Usage,
+    sure: Option<u64>,
+}
+
+impl Measure {
+    /// Of a request whose head was read.
+    pub fn of(kind: &'static Kind, body: &[u8], tokenizer: Tokenizer, attached: Attached) -> Self {
+        let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
+        let Worst { amount, sure, prompt, media_prompt, completion } =
+            (kind.worst)(&Asked { kind, members, tokenizer, attached });
+        let worst = Usage {
+            prompt: prompt.saturating_add(media_prompt),
+            completion,
+            media_prompt,
+            media_completion: if writes_media(kind) { completion } else { 0 },
+            units: units(kind.unit, amount),
+            basis: Basis::Counted,
+            ..Usage::default()
+        };
+        Self { kind, worst, sure }
+    }
+
+    /// The tokens of its texts, which are read whatever else happens.
+    pub fn text_tokens(&self) -> u64 {
+        self.worst.prompt - self.worst.media_prompt
+    }
+
+    /// What it used, by what its answer told. What that leaves open is as at worst; it is a guess only where the price goes by it, which
+    /// `by_tokens` and `by_unit` say.
+    pub fn used(&self, told: &Told, by_tokens: bool, by_unit: bool) -> Usage {
+        if told.amount.is_some_and(|amount| amount > AMOUNT_MAX) {
+            return Usage { basis: Basis::Implausible, ..self.worst };
+        }
+        let tokens = match told.tokens {
+            _ if self.kind.gives == Gives::Lookup => Usage::default(),
+            Some(told) if writes_media(self.kind) && told.media_completion == 0 => {
+                Usage { media_completion: told.completion, ..told }
+            }
+            Some(told) => told,
+            None if by_tokens => self.worst,
+            None => Usage { prompt: self.text_tokens(), ..Usage::default() },
+        };
+        let tokens = tokens.bounded(self.worst.prompt, self.worst.total());
+        match told.amount.or(self.sure) {
+            Some(amount) => Usage { units: units(self.kind.unit, amount), ..tokens },
+            None if by_unit || told.tokens.is_none() => {
+                Usage { units: self.worst.units, basis: Basis::Counted, ..tokens }
+            }
+            None => tokens,
+        }
+    }
+}
+
+fn writes_media(kind: &Kind) -> bool {
+    matches!(kind.gives, Gives::Pictures | Gives::Sound)
+}
+
+fn units(unit: Unit, amount: u64) -> Units {
+    let (amount, none) = (u32::try_from(amount.min(AMOUNT_MAX)).unwrap_or(u32::MAX), Units::default());
+    match unit {
+        Unit::Token => none,
+        Unit::Image => Units { images: amount, ..none },
+        Unit::Second => Units { milliseconds: amount, ..none },
+        Unit::Character => Units { characters: amount, ..none },
+        Unit::Page => Units { pages: amount, ..none },
+        Unit::Request => Units { requests: amount, ..none },
+    }
+}

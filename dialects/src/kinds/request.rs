@@ -1,0 +1,83 @@
+//! Requests of the kinds in the table: their head, and their bytes for a provider. A form is read and written as the JSON object of its
+//! fields, so that all steps between see one form of request.
+
+use super::{Kind, REALTIME, Sent, Unit};
+use crate::asked::{self, RequestOutline, Top};
+use crate::chat::Changes;
+use crate::error::Error;
+use crate::fields::{Members, elements};
+use crate::{UpstreamBody, habits, splice};
+use bytes::Bytes;
+
+/// Reads the head of a request.
+pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, Error> {
+    let named = |name: &str| match name {
+        "model" => Some(Top::Model),
+        "metadata" => Some(Top::Other("metadata")),
+        "stream" => Some(Top::Stream),
+        "stream_options" if kind.is_like_chat() => Some(Top::StreamOptions),
+        // Those that are not chosen are written, and billed, too.
+        "n" | "best_of" if kind.is_like_chat() => Some(Top::Choices),
+        "service_tier" => Some(Top::ServiceTier),
+        _ if kind.cap == Some(name) => kind.cap.map(Top::Cap),
+        _ => {
+            let among = |names: &[&'static str]| names.iter().copied().find(|known| *known == name);
+            among(kind.texts)
+                .map(Top::Prompt)
+                .or_else(|| among(kind.needs).map(Top::Other))
+                .or_else(|| habits::named(name))
+        }
+    };
+    let mut asked = asked::read_kind(kind, body, named)?;
+    if asked.head.model.is_empty() {
+        let model = kind.default_model.ok_or_else(|| Error::invalid("model", "you must provide a model parameter"))?;
+        model.clone_into(&mut asked.head.model);
+    }
+    if let [first, ..] = kind.needs
+        && kind.needs.iter().all(|name| asked.member(body, name).is_none())
+    {
+        return Err(Error::invalid(*first, format!("missing required parameter: '{first}'")));
+    }
+    if kind.is_like_chat() {
+        let prompts = asked.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| prompts(raw)).max();
+        asked.prompt_count = prompts.unwrap_or(1);
+        asked.head.choices = asked.head.choices.saturating_mul(asked.prompt_count);
+    }
+    Ok(asked)
+}
+
+/// How many prompts a member holds: a list of numbers is one.
+fn prompts(raw: &str) -> u64 {
+    if is_numbers(raw) { 1 } else { elements("prompt", raw).map_or(1, |all| all.len().max(1) as u64) }
+}
+
+pub(super) fn is_numbers(raw: &str) -> bool {
+    raw.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with(|first: char| first.is_ascii_digit()))
+}
+
+/// Whether a request of a kind brings what nobody here can read: files, a voice, or numbers of tokens in the place of a text.
+pub fn is_unreadable(asked: &RequestOutline, body: &[u8]) -> bool {
+    let Some(kind) = asked.kind else { return false };
+    let opens_conversation = *kind == REALTIME && asked.member(body, "response").is_none();
+    let has =
+        |raw: &str| is_numbers(raw) || elements("", raw).is_ok_and(|all| all.iter().any(|one| is_numbers(one.raw)));
+    kind.sent == Sent::Form
+        || kind.unit == Unit::Page
+        || opens_conversation
+        || asked.prompts(body).any(|(_, raw)| has(raw))
+}
+
+/// The client's own bytes, with the model's name at the provider and the cap.
+pub fn outgoing(kind: &Kind, asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> UpstreamBody {
+    let changes = Changes { output_field: kind.cap.unwrap_or("max_tokens"), ..changes };
+    UpstreamBody { body: splice::splice(asked, body, changes).0, ..UpstreamBody::default() }
+}
+
+/// The fields of a form again, out of their object. What stands for a file there is none.
+pub fn form_fields(body: &[u8]) -> Vec<(String, String)> {
+    let members = serde_json::from_slice::<Members<'_>>(body).map(|Members(members)| members).unwrap_or_default();
+    let fields = members.into_iter().filter(|(_, raw)| !raw.starts_with('{'));
+    fields
+        .map(|(name, raw)| (name.into_owned(), serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned())))
+        .collect()
+}

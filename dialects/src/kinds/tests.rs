@@ -1,0 +1,101 @@
+//! Each row of the table with a request of its kind, and an answer as its providers give it.
+
+use super::*;
+use crate::Route;
+use crate::chat::{Basis, Units, Usage};
+use crate::tokens::Tokenizer;
+
+fn kind(name: &str) -> &'static Kind {
+    KINDS.iter().find(|kind| kind.name == name).unwrap()
+}
+
+fn measure(name: &str, members: &str, attached: Attached) -> Measure {
+    let body = format!(r#"{{"model":"m",{members}}}"#);
+    Wire::head(&Route::of_kind(kind(name)), body.as_bytes()).unwrap();
+    Measure::of(kind(name), body.as_bytes(), Tokenizer::Bytes, attached)
+}
+
+fn amount(usage: Usage) -> u32 {
+    let Units { images, milliseconds, characters, pages, requests } = usage.units;
+    images + milliseconds + characters + pages + requests
+}
+
+/// A kind, its request, its answer; the amount that is held, and amount and tokens that are charged.
+const CASES: [(&str, &str, &str, u32, (u32, u64)); 17] = [
+    ("completions", r#""prompt":"abc""#, r#"{"usage":{"prompt_tokens":1,"completion_tokens":2}}"#, 0, (0, 3)),
+    ("images", r#""prompt":"cat","n":3"#, r#"{"data":[{"url":"a"},{"url":"b"}]}"#, 3, (2, 3)),
+    (
+        "image_edits",
+        r#""image":{},"n":"2""#,
+        r#"{"data":[{}],"usage":{"input_tokens":9,"output_tokens":272}}"#,
+        2,
+        (1, 281),
+    ),
+    ("image_variations", r#""image":{}"#, r#"{"data":[{}]}"#, 1, (1, 0)),
+    ("speech", r#""input":"Gr\u00fc\u00dfe""#, "RIFF", 5, (5, 7)),
+    ("transcriptions", r#""file":{}"#, r#"{"text":"","usage":{"type":"duration","seconds":3}}"#, 2_500, (3_000, 0)),
+    ("translations", r#""file":{}"#, "plain text", 2_500, (2_500, 0)),
+    (
+        "rerank",
+        r#""query":"q","documents":["ab",{"text":"c"}]"#,
+        r#"{"meta":{"billed_units":{"search_units":2}}}"#,
+        1,
+        (2, 5),
+    ),
+    ("moderations", r#""input":["ab","c"]"#, r#"{"results":[]}"#, 1, (1, 3)),
+    ("score", r#""text_1":"q","text_2":["ab","c"]"#, "{}", 1, (1, 5)),
+    ("classify", r#""input":"abc""#, r#"{"usage":{"prompt_tokens":2,"total_tokens":2}}"#, 1, (1, 2)),
+    ("pooling", r#""input":[7,8]"#, r#"{"usage":{"total_tokens":4}}"#, 1, (1, 4)),
+    ("tokenize", r#""prompt":"abc""#, r#"{"count":1}"#, 1, (1, 0)),
+    ("detokenize", r#""tokens":[1]"#, r#"{"prompt":"a"}"#, 1, (1, 0)),
+    ("ocr", r#""document":{"type":"document_url"}"#, r#"{"usage_info":{"pages_processed":7}}"#, 1_000, (7, 0)),
+    ("realtime", r#""response":{}"#, r#"{"usage":{"input_tokens":5,"output_tokens":6}}"#, 0, (0, 11)),
+    ("realtime_transcription", r#""prompt":"""#, r#"{"usage":{"type":"duration","seconds":1.001}}"#, 2_500, (1_001, 0)),
+];
+
+#[test]
+fn every_kind_is_held_at_worst_and_charged_as_told() {
+    assert_eq!(CASES.map(|case| case.0), KINDS.map(|kind| kind.name), "each row has its case");
+    for (name, request, answer, held, charged) in CASES {
+        let measure = measure(name, request, Attached { milliseconds: 2_500, ..Attached::default() });
+        let used = measure.used(&Told::of(kind(name), answer.as_bytes()), false, true);
+        assert_eq!((amount(measure.worst), (amount(used), used.total())), (held, charged), "{name}");
+        assert_eq!(used.basis, Basis::Reported, "{name}");
+        assert_eq!(Kind::numbered(kind(name).number()), Some(kind(name)));
+    }
+}
+
+#[test]
+fn what_nobody_tells_is_a_guess_where_the_price_goes_by_it() {
+    let by_size = measure(
+        "transcriptions",
+        r#""file":{}"#,
+        Attached { milliseconds: 9, is_guessed: true, ..Attached::default() },
+    );
+    assert_eq!(by_size.used(&Told::default(), false, true).basis, Basis::Counted);
+    assert_eq!(by_size.used(&Told { amount: Some(4), tokens: None }, false, true).basis, Basis::Reported);
+    assert_eq!(by_size.used(&Told { amount: Some(u64::MAX), tokens: None }, false, true).basis, Basis::Implausible);
+    let speech = measure("speech", r#""input":"hello""#, Attached::default());
+    let used = speech.used(&Told::default(), true, false);
+    assert_eq!((used.basis, used.media_completion), (Basis::Counted, 10));
+}
+
+#[test]
+fn each_prompt_of_a_completion_has_its_choices() {
+    for (members, choices) in [
+        (r#""prompt":["a","b"],"n":2,"best_of":3"#, 6),
+        (r#""prompt":[1,2,3],"max_tokens":0"#, 1),
+        (r#""prompt":[[1],[2]]"#, 2),
+    ] {
+        let body = format!(r#"{{"model":"m",{members}}}"#);
+        assert_eq!(Wire::head(&Route::of_kind(kind("completions")), body.as_bytes()).unwrap().head.choices, choices);
+    }
+}
+
+#[test]
+fn pictures_come_back_to_their_places() {
+    let answer = r#"{"data":[{"b64_json": "AAAA","revised_prompt":"a \"b64_json\": x"},{"b64_json":"BB=="}]}"#;
+    let without = without_encoded(answer);
+    assert!(!without.contains("AAAA") && !without.contains("BB"), "{without}");
+    assert_eq!(with_encoded(&without.replace("a \\", "longer \\"), answer), answer.replace("a \\", "longer \\"));
+}

@@ -1,0 +1,153 @@
+//! Which requests may get an answer that was given before, and which answers may be given again. In doubt, none.
+
+use crate::asked::RequestOutline;
+use crate::chat::{Block, Event, Keep, Stop};
+use crate::fields::Members;
+use crate::sse::{Judge, Scanner};
+use crate::{Reader, Wire};
+use bytes::Bytes;
+use memchr::memmem;
+
+/// Members at the top with which a model acts, or reads what a server holds.
+const NOT_OF_THE_REQUEST: [&str; 13] = [
+    "tools",
+    "functions",
+    "web_search_options",
+    "search_parameters",
+    "plugins",
+    "data_sources",
+    "mcp_servers",
+    "container",
+    "previous_response_id",
+    "conversation",
+    "cachedContent",
+    "cached_content",
+    "audio",
+];
+
+/// Members anywhere that name what stands elsewhere. A text never has these bytes, since its quotes are escaped.
+const ELSEWHERE: [&str; 7] = [
+    "\"file_id\"",
+    "\"file_url\"",
+    "\"file_uri\"",
+    "\"fileUri\"",
+    "\"item_reference\"",
+    "\"container_upload\"",
+    "\"uri\"",
+];
+
+/// Members whose value may be an address, or the thing itself.
+const ADDRESSES: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
+
+/// Why the answer to a request depends on more than the request, if it does.
+pub fn depends_on(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
+    if asked.kind.is_some_and(|kind| !kind.is_repeatable) {
+        return Some("kind");
+    }
+    let Ok(Members(members)) = serde_json::from_slice(body) else { return Some("body") };
+    let has = |name: &str| members.iter().any(|(known, raw)| known == name && !matches!(*raw, "null" | "[]" | "false"));
+    let of_responses = (asked.wire == Wire::Responses).then_some("prompt");
+    let at_top = NOT_OF_THE_REQUEST.into_iter().chain(["store"]).chain(of_responses).find(|name| has(name));
+    let is_address = |name: &&str| {
+        memmem::find_iter(body, name).any(|at| {
+            let value = body[at + name.len()..].trim_ascii_start().strip_prefix(b":").map(<[u8]>::trim_ascii_start);
+            value.is_some_and(|value| value.starts_with(b"\"") && !value.starts_with(b"\"data:"))
+        })
+    };
+    let names_file = ELSEWHERE.iter().any(|name| memmem::find(body, name.as_bytes()).is_some());
+    at_top.or((names_file || ADDRESSES.iter().any(is_address)).then_some("file"))
+}
+
+/// An answer as its client got it.
+#[derive(Clone, Copy, Debug)]
+pub struct Given {
+    /// The client's form.
+    pub wire: Wire,
+    /// Whether it came in events.
+    pub is_stream: bool,
+    /// Whether it had a lower cap than its request asked for.
+    pub is_shortened: bool,
+}
+
+impl Given {
+    /// Whether it came to a good end: with no error in it, no call of a tool, not withheld, and not cut short by a limit.
+    pub fn is_whole(&self, body: &Bytes) -> bool {
+        let mut seen = Seen { reader: Reader::new(self.wire, ""), events: Vec::new(), is_broken: false };
+        let has_turns = !self.wire.is_embedding();
+        if self.is_stream {
+            let mut scanner = Scanner::new(usize::MAX);
+            seen.is_broken |= scanner.push(body.clone(), &mut seen).is_err();
+            scanner.finish(&mut seen);
+        } else if has_turns {
+            seen.is_broken = seen.reader.answer(body, &mut seen.events).is_err();
+        }
+        let is_bad = |event: &Event| match event {
+            Event::Failed(_) | Event::Open(Block::Tool { .. } | Block::Refusal) => true,
+            Event::Stop(Stop::End | Stop::Sequence(_)) => false,
+            Event::Stop(Stop::Length) => self.is_shortened,
+            Event::Stop(_) => true,
+            _ => false,
+        };
+        let has_ended = seen.events.iter().any(|event| matches!(event, Event::Stop(_)));
+        !body.is_empty() && !seen.is_broken && !seen.events.iter().any(is_bad) && (has_ended || !has_turns)
+    }
+}
+
+struct Seen {
+    reader: Reader,
+    events: Vec<Event>,
+    is_broken: bool,
+}
+
+impl Judge for Seen {
+    fn judge(&mut self, data: &[u8]) -> Keep {
+        self.is_broken |= self.reader.event(data, &mut self.events).is_err();
+        self.events.retain(|event| !matches!(event, Event::Delta(_)));
+        Keep::All
+    }
+
+    fn is_done(&self) -> bool {
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Route;
+
+    #[test]
+    fn tools_and_what_stands_elsewhere_make_a_request_one_of_its_own() {
+        let picture = |url: &str| format!(r#"[{{"type":"image_url","image_url":{{"url":"{url}"}}}}]"#);
+        for (content, more, expected) in [
+            (r#""see \"url\": \"https://example.com\"""#.to_owned(), "", None),
+            (picture("data:image/png;base64,AA=="), r#","tools":[],"store":false"#, None),
+            (picture("https://example.com/a.png"), "", Some("file")),
+            (r#"[{"type":"file","file":{"file_id":"f"}}]"#.to_owned(), "", Some("file")),
+            ("\"hi\"".to_owned(), r#","tools":[{"type":"function"}]"#, Some("tools")),
+            ("\"hi\"".to_owned(), r#","store":true"#, Some("store")),
+        ] {
+            let body = format!(r#"{{"model":"m","messages":[{{"role":"user","content":{content}}}]{more}}}"#);
+            let asked = Wire::head(&Route::of(Wire::Chat), body.as_bytes()).unwrap();
+            assert_eq!(depends_on(&asked, body.as_bytes()), expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn only_what_came_to_a_good_end_is_whole() {
+        let words = "data: {\"choices\":[{\"index\":0,\"delta\":{\"content\":\"hi\"}}]}\n\n";
+        let end = |why: &str| {
+            format!("data: {{\"choices\":[{{\"index\":0,\"delta\":{{}},\"finish_reason\":\"{why}\"}}]}}\n\n")
+        };
+        for (rest, is_shortened, expected) in [
+            (end("stop"), true, true),
+            (end("length"), false, true),
+            (end("length"), true, false),
+            (end("content_filter"), false, false),
+            ("data: {\"error\":{\"message\":\"melted\"}}\n\n".to_owned(), false, false),
+        ] {
+            let given = Given { wire: Wire::Chat, is_stream: true, is_shortened };
+            assert_eq!(given.is_whole(&format!("{words}{rest}data: [DONE]\n\n").into()), expected, "{rest}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Tries a model that neither chats nor embeds with the kinds of calls that cost next to nothing. No picture is made for a trial.
+
+use super::{Client, ModelTrial, WITHIN, read};
+use crate::routing::Target;
+use bytes::Bytes;
+use dialects::kinds::{KINDS, Kind};
+use http::HeaderValue;
+use serde_json::json;
+use tokio::time::Instant;
+
+const BOUNDARY: &str = "tokligence-trial";
+
+impl Client {
+    /// The first kind that the model answers.
+    pub(super) async fn try_kinds(&self, target: &Target, model: &str) -> Option<ModelTrial> {
+        for kind in KINDS {
+            let (Some(path), Some((media_type, body))) = (target.path_of(kind, model), request(kind, model)) else {
+                continue;
+            };
+            let began = Instant::now();
+            let asked = async {
+                let answer = self.post(target, &path, (media_type, body)).await.ok()?;
+                answer.status().is_success().then_some(())?;
+                read(answer).await.ok()
+            };
+            if tokio::time::timeout(WITHIN / 4, asked).await.ok()?.is_some() {
+                let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+                return Some(ModelTrial { call: kind.name, works: true, why: None, took_ms });
+            }
+        }
+        None
+    }
+}
+
+fn request(kind: &Kind, model: &str) -> Option<(HeaderValue, Bytes)> {
+    let body = match kind.name {
+        "completions" => json!({ "model": model, "prompt": "OK", "max_tokens": 1 }),
+        "speech" => json!({ "model": model, "input": "OK", "voice": "alloy" }),
+        "rerank" => json!({ "model": model, "query": "OK", "documents": ["OK"] }),
+        "moderations" | "classify" => json!({ "model": model, "input": "OK" }),
+        "transcriptions" => return silence(model),
+        _ => return None,
+    };
+    Some((HeaderValue::from_static("application/json"), body.to_string().into()))
+}
+
+/// A form with half a second of silence: WAV, one channel of 16 bits at 16 kHz.
+fn silence(model: &str) -> Option<(HeaderValue, Bytes)> {
+    const BYTES: u32 = 16_000;
+    let part = |name: &str| format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name={name}\r\n\r\n");
+    let mut form =
+        format!("{}{model}\r\n{}RIFF", part("\"model\""), part("\"file\"; filename=\"silence.wav\"")).into_bytes();
+    form.extend((36 + BYTES).to_le_bytes());
+    form.extend(b"WAVEfmt ");
+    form.extend([16, 1 | 1 << 16, 16_000, 32_000, 2 | 16 << 16].into_iter().flat_map(u32::to_le_bytes));
+    form.extend(b"data".iter().copied().chain(BYTES.to_le_bytes()).chain([0; BYTES as usize]));
+    form.extend(format!("\r\n--{BOUNDARY}--\r\n").bytes());
+    Some((format!("multipart/form-data; boundary={BOUNDARY}").try_into().ok()?, form.into()))
+}

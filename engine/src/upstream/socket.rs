@@ -1,0 +1,101 @@
+//! Opens a WebSocket to a target, by the same ways and with the same keys as any call. Source: RFC 6455, 4.1.
+
+use super::to_cloud::CloudRequest;
+use super::{Answer, Client, address, masked, note_pace, refusals};
+use crate::error::Error;
+use crate::gate::Gate;
+use crate::routing::{CallFailure, Cause, Place, Target};
+use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use reqwest::Url;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::time::Instant;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::client::generate_key;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+
+/// A WebSocket to a provider.
+pub type ProviderSocket = WebSocketStream<reqwest::Upgraded>;
+
+/// Stands in the extensions of the answer that opened one.
+#[derive(Clone)]
+struct Opened(Arc<Mutex<Option<ProviderSocket>>>);
+
+/// The socket that an answer has opened.
+pub fn take_socket(answer: &Answer) -> Option<ProviderSocket> {
+    answer.extensions().get::<Opened>()?.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+}
+
+impl Client {
+    /// Gives an answer of success from which [`take_socket`] takes it, or the provider's refusal. Nothing is billed for opening one, so that
+    /// the gate is passed afterwards.
+    ///
+    /// # Errors
+    /// As [`Client::send`].
+    pub async fn open_socket(
+        &self,
+        (target, path): (&Target, &str),
+        headers: HeaderMap,
+        gate: Gate,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        let (url, mut headers, secret) = self.addressed(target, path, headers).await?;
+        let key = generate_key();
+        headers.remove(CONTENT_TYPE);
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+        headers.insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
+        headers.insert(SEC_WEBSOCKET_KEY, HeaderValue::try_from(&key).map_err(|_| Error::Internal)?);
+        let asked = self.lines.for_sockets(url.scheme() == "https").get(url).headers(headers).send();
+        let until = deadline.min(Instant::now() + self.first_byte_max);
+        let said =
+            tokio::time::timeout_at(until, asked).await.map_err(|_| Error::UpstreamTimeout)?.map_err(|cause| {
+                let cause = CallFailure::from(cause);
+                target.faults.note(Cause::of(&cause), cause.root());
+                Error::UpstreamUnreachable
+            })?;
+        let accepted = said.headers().get(SEC_WEBSOCKET_ACCEPT);
+        let is_accepted = accepted.is_some_and(|accepted| *accepted == derive_accept_key(key.as_bytes()));
+        let answer = match said.status() {
+            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.upgraded(said).await?,
+            status if status.is_client_error() || status.is_server_error() => {
+                let mut answer = refusals::read(said.into(), target.dialect.family()).await;
+                note_pace(target, &mut answer);
+                masked::without(answer, &secret)
+            }
+            _ => return Err(Error::UpstreamBroken("opens no WebSocket")),
+        };
+        if gate.pass() { Ok(answer) } else { Err(Error::UpstreamUnreachable) }
+    }
+
+    /// Its address, its headers with the key, and that key.
+    async fn addressed(
+        &self,
+        target: &Target,
+        path: &str,
+        mut headers: HeaderMap,
+    ) -> Result<(Url, HeaderMap, Vec<u8>), Error> {
+        let Place::Http { base, credentials } = &target.place else { return Err(Error::UpstreamUnreachable) };
+        if let Some(cloud) = &target.cloud {
+            let shown = self.shown(target).await?;
+            let request = CloudRequest { target, cloud, base, path, headers, body: super::Payload::default() };
+            let (base, path, headers) = request.head(&shown).await?;
+            return Ok((address(base, &path), headers, shown.secret().to_vec()));
+        }
+        let credential = credentials.in_force().credential;
+        credential.iter().for_each(|credential| credential.put(&mut headers));
+        Ok((address(base, path), headers, credential.map(|credential| credential.key().to_vec()).unwrap_or_default()))
+    }
+
+    async fn upgraded(&self, said: reqwest::Response) -> Result<Answer, Error> {
+        let mut answer = Response::new(reqwest::Body::default());
+        *answer.headers_mut() = said.headers().clone();
+        let stream = said.upgrade().await.map_err(|_| Error::UpstreamUnreachable)?;
+        let most = Some(self.event_bytes_max);
+        let config = WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
+        let socket = WebSocketStream::from_raw_socket(stream, Role::Client, Some(config)).await;
+        answer.extensions_mut().insert(Opened(Arc::new(Mutex::new(Some(socket)))));
+        Ok(answer)
+    }
+}

@@ -1,0 +1,68 @@
+//! Prices of models that draw, speak, hear, rank and read pages, by the catalogue's `mode`.
+
+use super::{Fields, NANO, PER_1K, number};
+use crate::prices::Price;
+
+/// What a model of this mode costs; nothing where it names no price that is charged here. Some name their price twice, by tokens and as an
+/// estimate by time: the tokens count then.
+pub(super) fn price(mode: &str, fields: &Fields<'_>) -> Result<Option<Price>, String> {
+    let first = |names: &[&str], shift| {
+        let all = names.iter().map(|name| number(fields, name, shift)).collect::<Result<Vec<_>, _>>()?;
+        Ok::<_, String>(all.into_iter().flatten().find(|price| *price > 0))
+    };
+    let per_1k = |names: &[&str]| first(names, PER_1K);
+    let by_tokens = Price {
+        input_nano_usd_per_1k: per_1k(&["input_cost_per_token"])?.unwrap_or(0),
+        output_nano_usd_per_1k: per_1k(&["output_cost_per_token"])?.unwrap_or(0),
+        cached_input_nano_usd_per_1k: per_1k(&["cache_read_input_token_cost"])?.unwrap_or(0),
+        media_input_nano_usd_per_1k: per_1k(&["input_cost_per_audio_token", "input_cost_per_image_token"])?,
+        media_output_nano_usd_per_1k: per_1k(&["output_cost_per_audio_token", "output_cost_per_image_token"])?,
+        ..Price::default()
+    };
+    let writes = by_tokens.output_nano_usd_per_1k > 0 || by_tokens.media_output_nano_usd_per_1k.is_some();
+    let none = Price::default();
+    let price = match mode {
+        "image_generation" | "image_edit" | "audio_speech" | "audio_transcription" | "realtime" if writes => by_tokens,
+        "image_generation" | "image_edit" => {
+            Price { image_nano_usd: first(&["output_cost_per_image", "input_cost_per_image"], NANO)?, ..none }
+        }
+        "audio_speech" => Price { characters_nano_usd_per_1k: per_1k(&["input_cost_per_character"])?, ..none },
+        "audio_transcription" => {
+            let per_1k_seconds = per_1k(&["input_cost_per_second", "output_cost_per_second"])?;
+            Price { minute_nano_usd: per_1k_seconds.map(|price| price.saturating_mul(60).div_ceil(1_000)), ..none }
+        }
+        "rerank" => match first(&["input_cost_per_query"], NANO)? {
+            Some(price) => Price { request_nano_usd: Some(price), ..none },
+            None => by_tokens,
+        },
+        "ocr" => Price { page_nano_usd: first(&["ocr_cost_per_page"], NANO)?, ..none },
+        "moderation" if fields.contains_key("input_cost_per_token") => by_tokens.or_free(),
+        _ => none,
+    };
+    Ok(price.is_known().then_some(price))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Catalogue;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn each_mode_has_the_price_that_its_provider_bills_and_no_second_one() {
+        let file = r#"{
+          "whisper": {"mode": "audio_transcription", "input_cost_per_second": 0.0001, "output_cost_per_second": 0.0001},
+          "tts": {"mode": "audio_speech", "input_cost_per_character": 1.5e-05},
+          "voice": {"mode": "audio_speech", "input_cost_per_token": 6e-07, "output_cost_per_audio_token": 1.2e-05, "output_cost_per_second": 0.00025},
+          "rank": {"mode": "rerank", "input_cost_per_query": 0.002, "input_cost_per_token": 0.0},
+          "video": {"mode": "video_generation", "output_cost_per_second": 0.1}}"#;
+        let said = |name| {
+            let Some(entry) = Catalogue::of(file).unwrap().entry(name).unwrap() else { return Value::Null };
+            entry.price.of_kinds().into_iter().filter_map(|(field, price)| Some((field, price?))).collect()
+        };
+        assert_eq!(said("whisper"), json!({"minute_nano_usd": 6_000_000}));
+        assert_eq!(said("tts"), json!({"characters_nano_usd_per_1k": 15_000_000}));
+        assert_eq!(said("voice"), json!({"media_output_nano_usd_per_1k": 12_000_000}));
+        assert_eq!(said("rank"), json!({"request_nano_usd": 2_000_000}));
+        assert_eq!(said("video"), Value::Null);
+    }
+}
