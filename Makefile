@@ -9,7 +9,7 @@ NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -112,6 +112,9 @@ clouds: ## credentials of AWS from moto, and signatures checked by botocore (ski
 
 frameworks: ## LangChain, Vercel's AI SDK and other client libraries against the gateway, in front of strict stand-ins (ONLY=name: that one)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" sh tests/frameworks/run.sh
+
+kinds: ## pictures, speech, reranking and more by the official SDKs and Open WebUI, in front of small real models (skipped without uv)
+	@CARGO="$(CARGO)" sh tests/kinds/run.sh
 
 sdk: ## the official OpenAI, Anthropic and Google Python SDKs against the gateway (skipped when pip cannot reach its registry)
 	@CARGO="$(CARGO)" sh tests/sdk/run.sh

@@ -92,7 +92,7 @@ async fn a_provider_sees_no_person_and_a_relay_what_it_needs() {
 }
 
 #[tokio::test]
-async fn a_page_in_a_browser_may_call_and_an_agent_is_told_that_there_is_no_websocket() {
+async fn a_page_in_a_browser_may_call_and_an_agent_is_told_where_there_is_no_websocket() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = reqwest::Client::new();
     let (page, chat) = ("https://chat.example.org", app.client.url("/v1/chat/completions"));
@@ -108,7 +108,7 @@ async fn a_page_in_a_browser_may_call_and_an_agent_is_told_that_there_is_no_webs
     assert!(!admins.headers().contains_key("access-control-allow-origin"));
 
     let socket =
-        client.get(app.client.url("/v1/responses")).header("connection", "upgrade").header("upgrade", "websocket");
+        client.get(app.client.url("/v1/chat/completions")).header("connection", "upgrade").header("upgrade", "websocket");
     assert_eq!(socket.send().await.unwrap().status(), 426);
 }
 

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod alerts;
+mod answer_cache;
 mod as_they_are;
 mod backups;
 mod bills;
@@ -47,6 +48,7 @@ mod held;
 mod idle;
 mod input;
 mod invariants;
+mod kinds;
 mod large;
 mod leaving;
 mod limits;
@@ -102,4 +104,5 @@ mod time_rules;
 mod trace;
 mod traces;
 mod utilization;
+mod websockets;
 mod week;

@@ -1,0 +1,120 @@
+//! WebSockets: Responses in front of a provider that has none, and conversations by voice.
+
+mod voice;
+
+use crate::people::done;
+use crate::rig::{PATIENCE, app, client_with, idle, usage_rows};
+use futures_util::{SinkExt, StreamExt};
+use serde_json::{Value, json};
+use std::time::Duration;
+use support::{GatewayClient, Reply};
+use tokio::net::TcpStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+use tokio_tungstenite::tungstenite::{Error, Message};
+
+struct Socket(WebSocketStream<TcpStream>);
+
+impl Socket {
+    /// One that is open, or the status that refuses it.
+    async fn open(client: &GatewayClient, path: &str) -> Result<Self, u16> {
+        let mut request = client.url(path).replace("http:", "ws:").into_client_request().unwrap();
+        request.headers_mut().insert("authorization", format!("Bearer {}", client.key()).parse().unwrap());
+        let stream = TcpStream::connect(request.uri().authority().unwrap().as_str()).await.unwrap();
+        match tokio_tungstenite::client_async(request, stream).await {
+            Ok((socket, _)) => Ok(Self(socket)),
+            Err(Error::Http(refusal)) => Err(refusal.status().as_u16()),
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    async fn send(&mut self, event: Value) {
+        self.0.send(Message::text(event.to_string())).await.unwrap();
+    }
+
+    /// The next event; the end of the socket is one of the type `closed`, with its code.
+    async fn next(&mut self) -> Value {
+        loop {
+            match tokio::time::timeout(PATIENCE, self.0.next()).await.unwrap().unwrap().unwrap() {
+                Message::Text(text) => return serde_json::from_str(&text).unwrap(),
+                Message::Close(frame) => return json!({"type": "closed", "code": frame.map(|frame| u16::from(frame.code))}),
+                _ => {}
+            }
+        }
+    }
+
+    /// The next of this type, or the error or the end that comes before it.
+    async fn until(&mut self, name: &str) -> Value {
+        loop {
+            let event = self.next().await;
+            if [name, "error", "closed"].iter().any(|name| event["type"] == *name) {
+                return event;
+            }
+        }
+    }
+
+    async fn respond(&mut self, mut event: Value) -> Value {
+        (event["type"], event["model"]) = ("response.create".into(), "m".into());
+        self.send(event).await;
+        self.until("response.completed").await
+    }
+}
+
+#[tokio::test]
+async fn each_response_is_a_request_and_goes_on_from_the_last_although_nothing_is_stored() {
+    let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
+    assert_eq!(Socket::open(&app.client.with_key("wrong"), "/v1/responses").await.err(), Some(401));
+    let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
+    let said = || -> Vec<Value> {
+        let messages = app.upstream.calls().pop().unwrap().json()["messages"].clone();
+        messages.as_array().unwrap().iter().map(|message| message["role"].clone()).collect()
+    };
+    let warm = socket.respond(json!({"input": "zero", "store": false, "generate": false})).await;
+    assert_eq!((&warm["response"]["output"], app.upstream.stats().requests), (&json!([]), 0));
+    let after = |before: &Value, store: bool| json!({"input": "more", "store": store, "previous_response_id": before["response"]["id"]});
+    let first = socket.respond(after(&warm, false)).await;
+    assert_eq!(said(), ["user", "user"]);
+    let second = socket.respond(after(&first, true)).await;
+    assert_eq!(said(), ["user", "user", "assistant", "user"]);
+    // This one is in the database, and those behind it are not.
+    let third = socket.respond(after(&second, false)).await;
+    socket.respond(after(&third, false)).await;
+    assert_eq!(said().len(), 8);
+    let forgotten = socket.respond(after(&third, false)).await;
+    assert_eq!((&forgotten["status"], &forgotten["error"]["code"]), (&json!(400), &json!("previous_response_not_found")));
+    socket.send(json!({"type": "nonsense"})).await;
+    assert_eq!(socket.next().await["error"]["param"], "type");
+    assert_eq!(socket.respond(json!({"input": "hi", "stream_id": "side"})).await["stream_id"], "side");
+    assert!(usage_rows(&app.client, 5).await.iter().all(|row| row["completion_tokens"] == 2));
+    idle(&app.client).await;
+}
+
+#[tokio::test]
+async fn limits_refuse_one_response_and_a_revoked_key_ends_the_socket() {
+    let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
+    let client = client_with(&app, json!({"name": "agent", "rpm": 1, "burst_requests": 1})).await;
+    let mut socket = Socket::open(&client, "/v1/responses").await.unwrap();
+    assert_eq!(socket.respond(json!({"input": "hi"})).await["type"], "response.completed");
+    let refused = socket.respond(json!({"input": "hi"})).await;
+    assert!(refused["status"] == 429 && refused["headers"]["retry-after"].is_string(), "{refused}");
+    done(&app, &["key", "revoke", "agent"]).await;
+    assert_eq!((socket.next().await["status"].clone(), socket.next().await["code"].clone()), (json!(401), json!(1008)));
+}
+
+#[tokio::test]
+async fn a_node_that_drains_ends_the_answer_that_runs_and_then_the_socket() {
+    let slow = Reply::tokens(10).chunk_delay(Duration::from_millis(100));
+    let mut app = app().pool("m", |pool| pool).script(slow).start().await.unwrap();
+    let (mut busy, mut quiet) = (Socket::open(&app.client, "/v1/responses").await.unwrap(), Socket::open(&app.client, "/v1/responses").await.unwrap());
+    for _ in 0..2 {
+        busy.send(json!({"type": "response.create", "model": "m", "input": "hi"})).await;
+    }
+    busy.until("response.output_text.delta").await;
+    app.gateway.sigterm().unwrap();
+    assert_eq!(quiet.next().await, json!({"type": "closed", "code": 1012}));
+    assert_eq!(busy.until("response.completed").await["response"]["usage"]["output_tokens"], 10);
+    assert_eq!(busy.next().await["error"]["code"], "websocket_connection_limit_reached", "the one that waited");
+    assert_eq!(busy.next().await["code"], 1012);
+    assert!(app.gateway.wait_exit(PATIENCE).await.unwrap().success());
+    assert_eq!(app.upstream.stats().requests, 1);
+}

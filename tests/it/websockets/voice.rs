@@ -1,0 +1,155 @@
+//! Conversations by voice, in front of a provider that keeps to the events of OpenAI's SDK.
+
+use super::Socket;
+use crate::people::done;
+use crate::rig::{app, client_with, idle, usage_rows};
+use futures_util::{SinkExt, StreamExt};
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+use support::TestApp;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_tungstenite::tungstenite::Message;
+
+type Got = Arc<Mutex<Vec<Value>>>;
+
+/// A second of sound.
+fn second() -> String {
+    "A".repeat(64_000)
+}
+
+/// Each answer reads 30 tokens, 10 of them sound, and speaks 1,000, or as many as it may; one that is told `endless` speaks until it is
+/// stopped, whatever it may. Each piece of sound is a whole utterance.
+async fn converse(stream: TcpStream, got: Got) {
+    let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
+    let turns = json!({"type": "server_vad", "threshold": 0.7, "create_response": true});
+    let mut session = json!({"type": "realtime", "audio": {"input": {"turn_detection": turns}}});
+    let done = |id: usize, spoken: u64| {
+        let usage = json!({"input_tokens": 30, "input_token_details": {"audio_tokens": 10}, "output_tokens": spoken, "output_token_details": {"audio_tokens": spoken}});
+        json!({"type": "response.done", "response": {"id": format!("resp_{id}"), "usage": usage}})
+    };
+    let created = |id: usize| json!({"type": "response.created", "response": {"id": format!("resp_{id}")}});
+    let (mut out, mut id) = (vec![json!({"type": "session.created", "session": session})], 0);
+    loop {
+        for event in out.drain(..) {
+            let _ = socket.send(Message::text(event.to_string())).await;
+        }
+        let Some(Ok(Message::Text(text))) = socket.next().await else { return };
+        let event: Value = serde_json::from_str(&text).unwrap();
+        got.lock().unwrap().push(event.clone());
+        match event["type"].as_str().unwrap() {
+            "session.update" => {
+                for (name, value) in event["session"]["audio"]["input"].as_object().into_iter().flatten() {
+                    session["audio"]["input"][name] = value.clone();
+                }
+                out.push(json!({"type": "session.updated", "session": session}));
+            }
+            "input_audio_buffer.append" => {
+                out.push(json!({"type": "input_audio_buffer.speech_started", "audio_start_ms": 0}));
+                out.push(json!({"type": "input_audio_buffer.speech_stopped", "audio_end_ms": 1_000}));
+                out.push(json!({"type": "input_audio_buffer.committed", "item_id": "item"}));
+                if session["audio"]["input"]["transcription"].is_object() {
+                    let usage = json!({"type": "duration", "seconds": 2});
+                    out.push(json!({"type": "conversation.item.input_audio_transcription.completed", "item_id": "item", "usage": usage}));
+                }
+                assert_eq!(session["audio"]["input"]["turn_detection"]["create_response"], false);
+            }
+            // As after a long silence.
+            "speak_unasked" => {
+                id += 1;
+                out.extend([created(id), done(id, 7)]);
+            }
+            "response.create" => {
+                id += 1;
+                let sound = json!({"type": "response.output_audio.delta", "response_id": format!("resp_{id}"), "delta": second()});
+                out.extend([created(id), sound.clone(), sound]);
+                if event["response"]["instructions"] != "endless" {
+                    out.push(done(id, event["response"]["max_output_tokens"].as_u64().unwrap_or(u64::MAX).min(1_000)));
+                }
+            }
+            "response.cancel" => out.push(done(id, 40)),
+            _ => {}
+        }
+    }
+}
+
+/// Text costs a millionth of a dollar a token, sound ten times as much.
+async fn start() -> (TestApp, Got) {
+    let (listener, got) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Got::default());
+    let (url, noted) = (format!("http://{}/v1", listener.local_addr().unwrap()), got.clone());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(converse(stream, noted.clone()));
+        }
+    });
+    let gone = |pool: support::Pool| pool.set("base_url", "http://127.0.0.1:1/v1").set("fallback", vec![toml::Value::from("voice")]);
+    let app = app().pool("voice", |pool| pool.set("base_url", url)).pool("gone", gone).set("prices.whisper.minute_nano_usd", 6_000_000);
+    let prices = [("input", 1), ("output", 1), ("media_input", 10), ("media_output", 10)];
+    let app = prices.iter().fold(app, |app, (part, times)| app.set(&format!("prices.voice.{part}_nano_usd_per_1k"), times * 1_000_000));
+    (app.start().await.unwrap(), got)
+}
+
+async fn costs(app: &TestApp, count: usize) -> Vec<Value> {
+    usage_rows(&app.client, count).await.iter().map(|row| json!([row["model"], row["cost_nano_usd"], row["incomplete"]])).collect()
+}
+
+#[tokio::test]
+async fn each_answer_and_each_transcription_is_charged_as_its_provider_says() {
+    let (app, got) = start().await;
+    done(&app, &["firewall", "set", "email", "redact"]).await;
+    assert_eq!(Socket::open(&app.client, "/v1/realtime?model=nobody").await.err(), Some(404));
+    let mut socket = Socket::open(&app.client, "/v1/realtime?model=gone").await.unwrap();
+    assert_eq!(socket.next().await["type"], "session.created");
+    let input = json!({"transcription": {"model": "whisper"}});
+    socket.send(json!({"type": "session.update", "session": {"instructions": "I am ann@example.com", "audio": {"input": input}}})).await;
+    let set = socket.next().await["session"]["audio"]["input"].clone();
+    assert_eq!(set, json!({"transcription": {"model": "whisper"}, "turn_detection": {"type": "server_vad", "threshold": 0.7, "create_response": true}}));
+    socket.send(json!({"type": "input_audio_buffer.append", "audio": second()})).await;
+    assert_eq!(socket.until("response.output_audio.delta").await["delta"], second());
+    socket.until("response.done").await;
+    socket.send(json!({"type": "speak_unasked"})).await;
+    socket.until("response.done").await;
+    // It speaks two seconds, which are 40 tokens, and is stopped for that.
+    socket.send(json!({"type": "response.create", "response": {"instructions": "endless", "max_output_tokens": 30}})).await;
+    assert_eq!(socket.until("response.done").await["type"], "response.done");
+    let expected = [("voice", 0), ("whisper", 200_000), ("voice", 10_120_000), ("voice", 190_000), ("voice", 520_000)];
+    assert_eq!(costs(&app, 5).await, expected.map(|(model, cost)| json!([model, cost, null])));
+    let got = json!(*got.lock().unwrap()).to_string();
+    assert!(got.contains("I am ") && !got.contains("ann@"));
+    idle(&app.client).await;
+}
+
+#[tokio::test]
+async fn the_last_answer_is_as_long_as_the_budget_allows_and_then_the_conversation_ends() {
+    let (app, got) = start().await;
+    let client = client_with(&app, json!({"name": "caller", "budget_nano_usd": 35_000_000})).await;
+    let mut socket = Socket::open(&client, "/v1/realtime?model=voice").await.unwrap();
+    let mut answers = 0;
+    let refusal = loop {
+        socket.send(json!({"type": "response.create", "event_id": "mine"})).await;
+        match socket.until("response.done").await {
+            event if event["type"] == "response.done" => answers += 1,
+            refusal => break refusal,
+        }
+    };
+    assert_eq!((&refusal["error"]["code"], &refusal["error"]["event_id"]), (&json!("insufficient_quota"), &json!("mine")));
+    assert_eq!((answers, socket.next().await["code"].clone()), (2, json!(1008)));
+    let caps: Vec<u64> = got.lock().unwrap().iter().filter_map(|event| event["response"]["max_output_tokens"].as_u64()).collect();
+    // What is left, less the conversation that is read again, at the price of sound.
+    assert!(matches!(caps[..], [3_400..=3_500, 1_400..=1_460]), "{caps:?}");
+}
+
+#[tokio::test]
+async fn a_revoked_key_stops_the_answer_that_runs_which_costs_what_it_used() {
+    let (app, got) = start().await;
+    let client = client_with(&app, json!({"name": "caller"})).await;
+    let mut socket = Socket::open(&client, "/v1/realtime?model=voice").await.unwrap();
+    socket.send(json!({"type": "response.create", "response": {"instructions": "endless"}})).await;
+    socket.until("response.output_audio.delta").await;
+    done(&app, &["key", "revoke", "caller"]).await;
+    assert_eq!(socket.until("error").await["error"]["code"], "invalid_api_key");
+    assert_eq!(socket.next().await["code"], 1008);
+    assert_eq!(got.lock().unwrap().last().unwrap()["type"], "response.cancel");
+    assert_eq!(costs(&app, 2).await[1], json!(["voice", 520_000, null]));
+    assert_eq!(Socket::open(&client, "/v1/realtime?model=voice").await.err(), Some(401));
+    idle(&app.client).await;
+}
