@@ -25,6 +25,10 @@ use store::prices::{Price, price_of};
 /// What a model may write whose own maximum nobody knows.
 const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
 
+/// The highest cap that an answer by voice takes as a number, which is over three minutes of it. Source: `realtime_response_create_params.py` of
+/// OpenAI's SDK.
+pub(crate) const SPOKEN_OUTPUT_MAX: u64 = 4_096;
+
 /// What an answer may have while others hold a part of its quota; where its client named no cap, so many times what is usual.
 const OUTPUT_WHILE_HELD: u64 = 8_192;
 const TIMES_USUAL: u64 = 8;
@@ -329,7 +333,7 @@ pub(crate) async fn estimate_cost(
     if holds_more || of_money {
         let profile = fit.found.pool.profile(&fit.model);
         let [for_minutes, for_hours] = profile.cache_write_percent();
-        let known = profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX);
+        let known = if is_spoken { SPOKEN_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
         let left = fit.found.pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(in_context));
         fit.hold(WorstCase {
             tokens: holds_more,
@@ -354,7 +358,7 @@ pub(crate) async fn estimate_cost(
             reserve_nano_usd,
         });
         // What its provider may write is what its session holds: no more, no less.
-        if session.is_some() && !is_embedding {
+        if (session.is_some() || is_spoken) && !is_embedding {
             fit.cap = fit.worst.map(|worst| worst.output_max);
         } else if cap.is_none() && !is_embedding {
             fit.hold_part_of(free_beside_others(app, &fit.tenants.clone()));

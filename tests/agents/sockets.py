@@ -1,5 +1,5 @@
-"""Codex with only its base address changed, so that it opens a WebSocket first: in front of each stand-in, and while its node is drained in the middle
-of a turn. Prints a line for each; exits 1 when one fails. Started by run.sh."""
+"""Codex with only its base address changed, so that it opens a WebSocket first: in front of each stand-in, with a budget that is spent, and while its
+node is drained in the middle of a turn. Prints a line for each; exits 1 when one fails. Started by run.sh."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ import time
 from collections.abc import Iterator
 
 from agents import ADMIN_KEY, MODELS, PATIENCE_S, PROMPT, client_of, gateway_of, redact_all
+from budget import admin
 from standins import LAST_WORDS, Json, StandIn, qwen
 
 # Only the first two lines are about the gateway; the others keep Codex from asking its makers for anything.
@@ -132,6 +133,16 @@ def drained(programs: pathlib.Path, codex: pathlib.Path) -> str | None:
         return wrong or (None if (ways, len(calls)) == ([(0, "GET"), (1, "GET")], 2) else f"{len(calls)} calls, by {ways}")
 
 
+def spent(codex: pathlib.Path, base: str) -> str | None:
+    """Codex stops at the first refusal and shows its sentence."""
+    admin(base, "PUT", "/prices/gpt", {"input_nano_usd_per_1k": 3_000_000, "output_nano_usd_per_1k": 15_000_000})
+    key = admin(base, "POST", "/keys", {"name": "spent", "budget_usd": 5})["key"]
+    admin(base, "POST", "/quotas/key:spent/adjust", {"quota": "budget_nano_usd", "delta": 5_000_000_000})
+    _, said = run(codex, "gpt", base, str(key))
+    refused = len(admin(base, "GET", "/refusals?key=spent")["refusals"])
+    return None if refused == 1 and "$5 per month" in said else f"{refused} refusals: {said[-600:]}"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", type=pathlib.Path, required=True, help="folder of gatewayd")
@@ -150,6 +161,7 @@ def main() -> int:
             wrong, said = run(given.agents / "codex", model, balancer.base, key)
             is_direct = balancer.asked == [(0, "GET")] and "Reconnecting" not in said and not stand_in.refusals
             failed += note(f"in front of {model}", began, wrong or (None if is_direct else f"{balancer.asked} {stand_in.refusals} {said[-300:]}"))
+        failed += note("stops at a spent budget", time.monotonic(), spent(given.agents / "codex", base))
     failed += note("goes on at another node", time.monotonic(), drained(given.bin, given.agents / "codex"))
     return int(failed > 0)
 

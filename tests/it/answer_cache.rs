@@ -28,7 +28,8 @@ async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_pric
     }
     let key = async |name: &str, team: &str| client_with(&app, json!({"name": name, "team": team})).await;
     let (ann, bob, eve) = (key("ann", "search").await, key("bob", "search").await, key("eve", "other").await);
-    let embed = async |client: &GatewayClient| post(client, "/v1/embeddings", &json!({"model": "tokens", "input": "a"})).await;
+    let embed =
+        async |client: &GatewayClient| post(client, "/v1/embeddings", &json!({"model": "tokens", "input": "a"})).await;
     assert_eq!(outcome(&embed(&ann).await), "", "off by default");
     for team in ["team:search", "team:other"] {
         done(&app, &["cache", "on", team, "--price-percent", "10"]).await;
@@ -40,7 +41,9 @@ async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_pric
     let row = row_of(&app.client, second.header("x-request-id")).await;
     assert_eq!(json!([row["provider"], row["cost_nano_usd"], row["charged_tokens"]]), json!(["answer-cache", 500, 0]));
 
-    let narrow = client_with(&app, json!({"name": "narrow", "team": "search", "models": ["tokens"], "budget_nano_usd": 13_000})).await;
+    let narrow =
+        client_with(&app, json!({"name": "narrow", "team": "search", "models": ["tokens"], "budget_nano_usd": 13_000}))
+            .await;
     assert_eq!(outcome(&embed(&narrow).await), "miss", "other rights");
     // What is left pays for 16 of them, and not for one more call of the model.
     for _ in 0..16 {
@@ -58,7 +61,8 @@ async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_pric
 
     done(&app, &["cache", "clear", "team:search"]).await;
     let listed = done(&app, &["cache", "list"]).await;
-    let answers = |name: &str| listed.as_array().unwrap().iter().find(|cache| cache["name"] == name).unwrap()["answers"].clone();
+    let answers =
+        |name: &str| listed.as_array().unwrap().iter().find(|cache| cache["name"] == name).unwrap()["answers"].clone();
     assert_eq!((answers("search"), answers("other")), (json!(0), json!(1)));
     assert_eq!([outcome(&embed(&ann).await), outcome(&embed(&eve).await)], ["miss", "hit"]);
     done(&app, &["cache", "off", "team:search"]).await;
@@ -70,13 +74,16 @@ async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_pric
 #[tokio::test]
 async fn whatever_may_change_an_answer_makes_it_another_request_and_nothing_broken_is_kept() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(3)).start().await.unwrap();
-    done(&app, &["model", "add", "added", "--base-url", &app.upstream.base_url(), "--untested"]).await;
+    done(&app, &["model", "add", "added", "--url", &app.upstream.base_url(), "--untested"]).await;
     done(&app, &["cache", "on", "key:test"]).await;
     let (client, hello) = (&app.client, chat_body("m", "hello", 9));
     let with = async |header: (&str, &str)| outcome(&client.chat_with(&hello, &[header]).await.unwrap());
     assert_eq!([ask(client, &hello).await, with(("x-stainless-retry-count", "1")).await], ["miss", "hit"]);
     assert_eq!([with(("openai-beta", "new")).await, with(("openai-beta", "new")).await], ["miss", "hit"]);
-    assert_eq!([with(("cache-control", "no-store")).await, with(("cache-control", "no-cache")).await], ["bypass", "miss"]);
+    assert_eq!(
+        [with(("cache-control", "no-store")).await, with(("cache-control", "no-cache")).await],
+        ["bypass", "miss"]
+    );
     let changed = |name: &str, value: Value| {
         let mut body = hello.clone();
         body[name] = value;
@@ -85,7 +92,9 @@ async fn whatever_may_change_an_answer_makes_it_another_request_and_nothing_brok
     assert_eq!(ask(client, &changed("a_member_of_tomorrow", json!(1))).await, "miss");
     let tools = json!([{"type": "function", "function": {"name": "f"}}]);
     assert_eq!(ask(client, &changed("tools", tools)).await, "bypass");
-    let respond = async |store: bool| outcome(&post(client, "/v1/responses", &json!({"model": "m", "input": "hi", "store": store})).await);
+    let respond = async |store: bool| {
+        outcome(&post(client, "/v1/responses", &json!({"model": "m", "input": "hi", "store": store})).await)
+    };
     assert_eq!([respond(true).await, respond(false).await, respond(false).await], ["bypass", "miss", "hit"]);
 
     assert_eq!(ask(client, &hello).await, "hit");
@@ -97,7 +106,11 @@ async fn whatever_may_change_an_answer_makes_it_another_request_and_nothing_brok
     assert_eq!(ask(client, &added).await, "miss", "another model behind the name");
 
     let streamed = chat_body("m", "stream", 9);
-    for act in [Act::Status { status: 500, body: None }, Act::ErrorAfter { chunks: 2 }, Act::CutAfter { chunks: 2, reset: false }] {
+    for act in [
+        Act::Status { status: 500, body: None },
+        Act::ErrorAfter { chunks: 2 },
+        Act::CutAfter { chunks: 2, reset: false },
+    ] {
         app.upstream.set(Reply { act, ..Reply::tokens(5) });
         assert_eq!(client.chat_stream(&streamed).await.unwrap().header("x-tokligence-cache"), "miss");
     }
@@ -119,7 +132,10 @@ async fn nodes_hold_it_together_and_go_on_without_the_one_that_had_an_answer() {
     let [holder, other] = [leader % 3, (leader + 1) % 3];
     let at = |node: usize| cluster.clients[node].clone();
     let (holds, asks, leads) = (at(holder), at(other), at(leader - 1));
-    assert_eq!([ask(&holds, &hello).await, ask(&asks, &hello).await, ask(&leads, &hello).await], ["miss", "hit", "hit"]);
+    assert_eq!(
+        [ask(&holds, &hello).await, ask(&asks, &hello).await, ask(&leads, &hello).await],
+        ["miss", "hit", "hit"]
+    );
     command::done(&cluster.nodes[leader - 1], &["cache", "clear", "key:test"]).await;
     assert_eq!([ask(&holds, &hello).await, ask(&asks, &hello).await], ["miss", "hit"]);
     assert_eq!(cluster.upstream.stats().requests, 2);

@@ -107,8 +107,10 @@ async fn a_page_in_a_browser_may_call_and_an_agent_is_told_where_there_is_no_web
     let admins = client.get(app.client.url("/api/v1/admin/keys")).header("origin", page).send().await.unwrap();
     assert!(!admins.headers().contains_key("access-control-allow-origin"));
 
-    let socket =
-        client.get(app.client.url("/v1/chat/completions")).header("connection", "upgrade").header("upgrade", "websocket");
+    let socket = client
+        .get(app.client.url("/v1/chat/completions"))
+        .header("connection", "upgrade")
+        .header("upgrade", "websocket");
     assert_eq!(socket.send().await.unwrap().status(), 426);
 }
 

@@ -13,7 +13,14 @@ use support::{ChatReply, GatewayClient, TestApp, TestAppBuilder};
 const PRICES: [(&str, &[(&str, i64)]); 8] = [
     ("tokens", &[("input_nano_usd_per_1k", 1_000_000), ("output_nano_usd_per_1k", 2_000_000)]),
     ("painter", &[("image_nano_usd", 40_000_000)]),
-    ("gpt-image", &[("input_nano_usd_per_1k", 5_000), ("media_input_nano_usd_per_1k", 10_000), ("media_output_nano_usd_per_1k", 40_000)]),
+    (
+        "gpt-image",
+        &[
+            ("input_nano_usd_per_1k", 5_000),
+            ("media_input_nano_usd_per_1k", 10_000),
+            ("media_output_nano_usd_per_1k", 40_000),
+        ],
+    ),
     ("voice", &[("characters_nano_usd_per_1k", 15_000_000)]),
     ("whisper", &[("minute_nano_usd", 6_000_000)]),
     ("cohere", &[("request_nano_usd", 2_000_000)]),
@@ -34,7 +41,12 @@ pub(crate) async fn post(client: &GatewayClient, path: &str, body: &Value) -> Ch
 }
 
 /// A form with the file first, as some clients send it.
-pub(crate) fn form(client: &GatewayClient, path: &str, (field, file): (&str, &[u8]), fields: &[(&str, &str)]) -> reqwest::RequestBuilder {
+pub(crate) fn form(
+    client: &GatewayClient,
+    path: &str,
+    (field, file): (&str, &[u8]),
+    fields: &[(&str, &str)],
+) -> reqwest::RequestBuilder {
     let boundary = format!("b{}", support::clock::boot_us());
     let head = |rest: String| format!("--{boundary}\r\nContent-Disposition: form-data; name={rest}\r\n\r\n");
     let mut body = [head(format!("\"{field}\"; filename=\"ann's notes.wav\"")).as_bytes(), file, b"\r\n"].concat();
@@ -42,7 +54,10 @@ pub(crate) fn form(client: &GatewayClient, path: &str, (field, file): (&str, &[u
         body.extend(format!("{}{value}\r\n", head(format!("\"{name}\""))).bytes());
     }
     body.extend(format!("--{boundary}--\r\n").bytes());
-    client.request(Method::POST, path).header("content-type", format!("multipart/form-data; boundary={boundary}")).body(body)
+    client
+        .request(Method::POST, path)
+        .header("content-type", format!("multipart/form-data; boundary={boundary}"))
+        .body(body)
 }
 
 async fn hear(client: &GatewayClient, file: &[u8], fields: &[(&str, &str)]) -> ChatReply {
@@ -70,28 +85,86 @@ async fn each_kind_passes_as_it_is_and_is_charged_by_its_unit() {
     let app = in_front_of(&provider).start().await.unwrap();
     let ranked = |model| json!({"model": model, "query": "q", "documents": ["a", "b"], "top_n": 1});
     let cases = [
-        ("/v1/completions", "/v1/completions", json!({"model": "tokens", "prompt": "a", "suffix": "b", "echo": true, "logprobs": 2, "max_tokens": 0}), json!(["completions", null, 9_000, null])),
-        ("/v1/images/generations", "/v1/images/generations", json!({"model": "painter", "prompt": "cat", "n": 2}), json!(["images", "images=2", 80_000_000, null])),
-        ("/v1/images/generations", "/v1/images/generations", json!({"model": "gpt-image", "prompt": "cat", "stream": true}), json!(["images", "images=1", 50 + 1_000 + 10_880, null])),
-        ("/v1/audio/speech", "/v1/audio/speech", json!({"model": "voice", "input": "Grüße", "voice": "alloy"}), json!(["speech", "characters=5", 75_000, null])),
+        (
+            "/v1/completions",
+            "/v1/completions",
+            json!({"model": "tokens", "prompt": "a", "suffix": "b", "echo": true, "logprobs": 2, "max_tokens": 0}),
+            json!(["completions", null, 9_000, null]),
+        ),
+        (
+            "/v1/images/generations",
+            "/v1/images/generations",
+            json!({"model": "painter", "prompt": "cat", "n": 2}),
+            json!(["images", "images=2", 80_000_000, null]),
+        ),
+        (
+            "/v1/images/generations",
+            "/v1/images/generations",
+            json!({"model": "gpt-image", "prompt": "cat", "stream": true}),
+            json!(["images", "images=1", 50 + 1_000 + 10_880, null]),
+        ),
+        (
+            "/v1/audio/speech",
+            "/v1/audio/speech",
+            json!({"model": "voice", "input": "Grüße", "voice": "alloy"}),
+            json!(["speech", "characters=5", 75_000, null]),
+        ),
         ("/v2/rerank", "/v1/rerank", ranked("cohere"), json!(["rerank", "requests=2", 4_000_000, null])),
         ("/rerank", "/v1/rerank", ranked("tokens"), json!(["rerank", "requests=1", 9_000, null])),
-        ("/v1/moderations", "/v1/moderations", json!({"model": "unpriced", "input": "abc"}), json!(["moderations", "requests=1", 0, "unpriced"])),
-        ("/v1/moderations", "/v1/moderations", json!({"model": "tokens", "input": "abc"}), json!(["moderations", "requests=1", 3_000, "estimated"])),
-        ("/score", "/v1/score", json!({"model": "tokens", "text_1": "a", "text_2": ["b"]}), json!(["score", "requests=1", 9_000, null])),
-        ("/classify", "/classify", json!({"model": "tokens", "input": "a"}), json!(["classify", "requests=1", 9_000, null])),
-        ("/v1/tokenize", "/tokenize", json!({"model": "tokens", "prompt": "abc"}), json!(["tokenize", "requests=1", 0, null])),
-        ("/v1/ocr", "/v1/ocr", json!({"model": "reader", "document": {"type": "document_url"}}), json!(["ocr", "pages=4", 4_000_000, null])),
+        (
+            "/v1/moderations",
+            "/v1/moderations",
+            json!({"model": "unpriced", "input": "abc"}),
+            json!(["moderations", "requests=1", 0, "unpriced"]),
+        ),
+        (
+            "/v1/moderations",
+            "/v1/moderations",
+            json!({"model": "tokens", "input": "abc"}),
+            json!(["moderations", "requests=1", 3_000, "estimated"]),
+        ),
+        (
+            "/score",
+            "/v1/score",
+            json!({"model": "tokens", "text_1": "a", "text_2": ["b"]}),
+            json!(["score", "requests=1", 9_000, null]),
+        ),
+        (
+            "/classify",
+            "/classify",
+            json!({"model": "tokens", "input": "a"}),
+            json!(["classify", "requests=1", 9_000, null]),
+        ),
+        (
+            "/v1/tokenize",
+            "/tokenize",
+            json!({"model": "tokens", "prompt": "abc"}),
+            json!(["tokenize", "requests=1", 0, null]),
+        ),
+        (
+            "/v1/ocr",
+            "/v1/ocr",
+            json!({"model": "reader", "document": {"type": "document_url"}}),
+            json!(["ocr", "pages=4", 4_000_000, null]),
+        ),
     ];
     for (here, there, body, expected) in cases {
         let reply = post(&app.client, here, &body).await;
         assert_eq!(billed(&app, &reply).await, expected, "{here} {body}");
         assert_eq!(provider.got().pop().unwrap(), (there.to_owned(), body));
     }
-    let edit = form(&app.client, "/v1/images/edits", ("image[]", b"PNG"), &[("model", "gpt-image"), ("prompt", "a \"hat\"\n")]);
+    let edit = form(
+        &app.client,
+        "/v1/images/edits",
+        ("image[]", b"PNG"),
+        &[("model", "gpt-image"), ("prompt", "a \"hat\"\n")],
+    );
     let reply = app.client.send(edit).await.unwrap();
     assert_eq!(billed(&app, &reply).await, json!(["image_edits", "images=1", 11_930, null]));
-    assert_eq!(provider.last(), json!({"model": "gpt-image", "prompt": "a \"hat\"\n", "image[]": ["upload.wav", 3, hash(b"PNG")]}));
+    assert_eq!(
+        provider.last(),
+        json!({"model": "gpt-image", "prompt": "a \"hat\"\n", "image[]": ["upload.wav", 3, hash(b"PNG")]})
+    );
     idle(&app.client).await;
 }
 
@@ -119,21 +192,36 @@ async fn a_large_recording_is_not_kept_in_memory_and_reaches_the_fallback_whole(
     let app = in_front_of(&provider).pool("down", down).set("http.max_upload_bytes", 100 << 20).start().await.unwrap();
     let peak_kb = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", app.gateway.pid().unwrap())).unwrap();
-        status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok()).unwrap()
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok())
+            .unwrap()
     };
     assert_eq!(hear(&app.client, &wav(10, 10), &[]).await.status, 200);
     let (before, file) = (peak_kb(), wav(3_000_000, 3_000_000));
-    let reply = app.client.send(form(&app.client, "/v1/audio/translations", ("file", &file), &[("model", "down")])).await.unwrap();
-    assert_eq!((reply.status, provider.last()), (200, json!({"model": "whisper", "file": ["upload.wav", file.len(), hash(&file)]})));
+    let reply = app
+        .client
+        .send(form(&app.client, "/v1/audio/translations", ("file", &file), &[("model", "down")]))
+        .await
+        .unwrap();
+    assert_eq!(
+        (reply.status, provider.last()),
+        (200, json!({"model": "whisper", "file": ["upload.wav", file.len(), hash(&file)]}))
+    );
     crate::rig::report(&format!("a recording of 96 MB raised the peak of memory by {} kB", peak_kb() - before));
     assert!(peak_kb() - before < 32_000);
-    let costs: Vec<Value> = usage_rows(&app.client, 3).await.iter().map(|row| json!([row["status"], row["cost_nano_usd"]])).collect();
+    let costs: Vec<Value> =
+        usage_rows(&app.client, 3).await.iter().map(|row| json!([row["status"], row["cost_nano_usd"]])).collect();
     assert_eq!(costs[1..], [json!(["failed", 0]), json!(["ok", 300_000_000])]);
 
     assert_eq!(hear(&app.client, &vec![0; 101 << 20], &[]).await.error_code(), "request_too_large");
-    let no_form = app.client.request(Method::POST, "/v1/audio/transcriptions").header("content-type", "multipart/form-data; boundary=x");
+    let no_form = app
+        .client
+        .request(Method::POST, "/v1/audio/transcriptions")
+        .header("content-type", "multipart/form-data; boundary=x");
     assert_eq!(app.client.send(no_form.body(vec![0; 20 << 20])).await.unwrap().status, 400);
-    let without_file = app.client.send(form(&app.client, "/v1/audio/transcriptions", ("other", b""), &[("model", "whisper")])).await;
+    let without_file =
+        app.client.send(form(&app.client, "/v1/audio/transcriptions", ("other", b""), &[("model", "whisper")])).await;
     assert_eq!(without_file.unwrap().json()["error"]["param"], "file");
 }
 
@@ -142,7 +230,9 @@ async fn a_budget_holds_the_worst_and_refuses_what_has_no_price_with_the_command
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     let client = client_with(&app, json!({"name": "paid", "budget_nano_usd": 100_000_000})).await;
-    let draw = async |model: &str, n: u64| post(&client, "/v1/images/generations", &json!({"model": model, "prompt": "cat", "n": n})).await;
+    let draw = async |model: &str, n: u64| {
+        post(&client, "/v1/images/generations", &json!({"model": model, "prompt": "cat", "n": n})).await
+    };
     assert_eq!(draw("painter", 3).await.error_code(), "insufficient_quota");
     assert_eq!((draw("painter", 2).await.status, draw("painter", 1).await.status), (200, 429));
     // Two cents are left: 200 seconds.
@@ -155,7 +245,8 @@ async fn a_budget_holds_the_worst_and_refuses_what_has_no_price_with_the_command
         assert_eq!(draw(model, 1).await.error_code(), "model_without_price");
     }
     let refused = draw("unpriced", 1).await.json();
-    let command = refused["error"]["message"].as_str().unwrap().split('`').find(|part| part.starts_with("gateway ")).unwrap();
+    let command =
+        refused["error"]["message"].as_str().unwrap().split('`').find(|part| part.starts_with("gateway ")).unwrap();
     let cheaper = command.replace("0.04", "0.01");
     done(&app, &cheaper.split(' ').skip(1).collect::<Vec<_>>()).await;
     assert_eq!(billed(&app, &draw("unpriced", 1).await).await, json!(["images", "images=1", 10_000_000, null]));
@@ -166,7 +257,9 @@ async fn a_budget_holds_the_worst_and_refuses_what_has_no_price_with_the_command
 async fn scopes_rates_and_providers_without_a_kind_refuse_it() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
-    let speak = async |client: &GatewayClient, model: &str| post(client, "/v1/audio/speech", &json!({"model": model, "input": "a"})).await;
+    let speak = async |client: &GatewayClient, model: &str| {
+        post(client, "/v1/audio/speech", &json!({"model": model, "input": "a"})).await
+    };
     let chats = client_with(&app, json!({"name": "chats", "scopes": ["chat"]})).await;
     let speaks = client_with(&app, json!({"name": "speaks", "scopes": ["audio"], "rpm": 1, "burst_requests": 1})).await;
     assert_eq!(speak(&chats, "voice").await.error_code(), "route_not_allowed");
@@ -177,7 +270,7 @@ async fn scopes_rates_and_providers_without_a_kind_refuse_it() {
     assert_eq!(speak(&app.client, "claude").await.error_code(), "kind_not_supported");
 
     // A model that does not chat is tried with what it does.
-    let added = done(&app, &["model", "add", "new", "--base-url", &provider.url]).await;
+    let added = done(&app, &["model", "add", "new", "--url", &provider.url]).await;
     assert_eq!(added["tried"][0]["call"], "completions", "{added}");
 }
 
@@ -192,7 +285,8 @@ async fn the_firewall_reads_their_texts_and_a_retry_with_the_same_file_is_charge
         let events = events.lines().filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
         events.filter_map(|event| event.pointer(pointer)?.as_str().map(str::to_owned)).collect()
     };
-    let completed = post(&app.client, "/v1/completions", &json!({"model": "tokens", "prompt": said, "stream": true})).await;
+    let completed =
+        post(&app.client, "/v1/completions", &json!({"model": "tokens", "prompt": said, "stream": true})).await;
     assert_eq!(texts(&completed, "/choices/0/text"), said);
     assert_eq!(texts(&hear(&app.client, &wav(9, 9), &[("prompt", said), ("stream", "true")]).await, "/delta"), said);
     assert_eq!(hear(&app.client, &wav(9, 9), &[("prompt", said), ("response_format", "text")]).await.body, said);
@@ -210,7 +304,27 @@ async fn the_firewall_reads_their_texts_and_a_retry_with_the_same_file_is_charge
     assert_eq!(again(b"two").await.error_code(), "idempotency_key_reused");
 
     done(&app, &["firewall", "set", "email", "enforce", "--unreadable", "refuse"]).await;
-    let speak = async |input: &str| post(&app.client, "/v1/audio/speech", &json!({"model": "voice", "input": input})).await.status;
+    let speak = async |input: &str| {
+        post(&app.client, "/v1/audio/speech", &json!({"model": "voice", "input": input})).await.status
+    };
     assert_eq!((speak(said).await, speak("hello").await), (400, 200));
     assert_eq!(hear(&app.client, &wav(9, 9), &[]).await.error_code(), "firewall_blocked");
+}
+
+#[tokio::test]
+async fn they_are_traced_and_open_the_circuit_of_a_provider_that_fails() {
+    let (provider, hook) = (Provider::start().await, support::Hook::start(&[]).await.unwrap());
+    let url = provider.url.clone();
+    let app = in_front_of(&provider).pool("down", move |pool| pool.set("base_url", url));
+    let app = app.set("traces.endpoint", hook.url()).set("circuit.failures", 2).start().await.unwrap();
+    let speak = async |model: &str| post(&app.client, "/v1/audio/speech", &json!({"model": model, "input": "a"})).await;
+    assert_eq!(speak("voice").await.status, 200);
+    let spans = json!(crate::traces::spans(&hook, 3).await).to_string();
+    assert!(spans.contains("\"request voice\"") && spans.contains("\"speech voice\""), "{spans}");
+
+    for _ in 0..2 {
+        assert!(speak("down").await.status >= 500);
+    }
+    let calls = provider.got().len();
+    assert_eq!((speak("down").await.error_code().as_str(), provider.got().len()), ("circuit_open", calls));
 }

@@ -7,7 +7,7 @@ use support::{Hook, Reply};
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
 /// Every span that came, by its name.
-async fn spans(hook: &Hook, count: usize) -> Vec<Value> {
+pub(crate) async fn spans(hook: &Hook, count: usize) -> Vec<Value> {
     let read = async {
         loop {
             let bodies = hook.calls().into_iter().map(|call| serde_json::from_slice::<Value>(&call.body).unwrap());

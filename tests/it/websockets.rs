@@ -37,7 +37,9 @@ impl Socket {
         loop {
             match tokio::time::timeout(PATIENCE, self.0.next()).await.unwrap().unwrap().unwrap() {
                 Message::Text(text) => return serde_json::from_str(&text).unwrap(),
-                Message::Close(frame) => return json!({"type": "closed", "code": frame.map(|frame| u16::from(frame.code))}),
+                Message::Close(frame) => {
+                    return json!({"type": "closed", "code": frame.map(|frame| u16::from(frame.code))});
+                }
                 _ => {}
             }
         }
@@ -65,23 +67,27 @@ async fn each_response_is_a_request_and_goes_on_from_the_last_although_nothing_i
     let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
     assert_eq!(Socket::open(&app.client.with_key("wrong"), "/v1/responses").await.err(), Some(401));
     let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
-    let said = || -> Vec<Value> {
-        let messages = app.upstream.calls().pop().unwrap().json()["messages"].clone();
-        messages.as_array().unwrap().iter().map(|message| message["role"].clone()).collect()
+    // How often the provider got each of what was said, and an answer.
+    let said = || {
+        let messages = app.upstream.calls().pop().unwrap().json()["messages"].to_string();
+        ["zero", "more", "assistant"].map(|word| messages.matches(word).count())
     };
     let warm = socket.respond(json!({"input": "zero", "store": false, "generate": false})).await;
     assert_eq!((&warm["response"]["output"], app.upstream.stats().requests), (&json!([]), 0));
     let after = |before: &Value, store: bool| json!({"input": "more", "store": store, "previous_response_id": before["response"]["id"]});
     let first = socket.respond(after(&warm, false)).await;
-    assert_eq!(said(), ["user", "user"]);
+    assert_eq!(said(), [1, 1, 0]);
     let second = socket.respond(after(&first, true)).await;
-    assert_eq!(said(), ["user", "user", "assistant", "user"]);
+    assert_eq!(said(), [1, 2, 1]);
     // This one is in the database, and those behind it are not.
     let third = socket.respond(after(&second, false)).await;
     socket.respond(after(&third, false)).await;
-    assert_eq!(said().len(), 8);
+    assert_eq!(said(), [1, 4, 3]);
     let forgotten = socket.respond(after(&third, false)).await;
-    assert_eq!((&forgotten["status"], &forgotten["error"]["code"]), (&json!(400), &json!("previous_response_not_found")));
+    assert_eq!(
+        (&forgotten["status"], &forgotten["error"]["code"]),
+        (&json!(400), &json!("previous_response_not_found"))
+    );
     socket.send(json!({"type": "nonsense"})).await;
     assert_eq!(socket.next().await["error"]["param"], "type");
     assert_eq!(socket.respond(json!({"input": "hi", "stream_id": "side"})).await["stream_id"], "side");
@@ -105,7 +111,10 @@ async fn limits_refuse_one_response_and_a_revoked_key_ends_the_socket() {
 async fn a_node_that_drains_ends_the_answer_that_runs_and_then_the_socket() {
     let slow = Reply::tokens(10).chunk_delay(Duration::from_millis(100));
     let mut app = app().pool("m", |pool| pool).script(slow).start().await.unwrap();
-    let (mut busy, mut quiet) = (Socket::open(&app.client, "/v1/responses").await.unwrap(), Socket::open(&app.client, "/v1/responses").await.unwrap());
+    let (mut busy, mut quiet) = (
+        Socket::open(&app.client, "/v1/responses").await.unwrap(),
+        Socket::open(&app.client, "/v1/responses").await.unwrap(),
+    );
     for _ in 0..2 {
         busy.send(json!({"type": "response.create", "model": "m", "input": "hi"})).await;
     }

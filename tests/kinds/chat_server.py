@@ -16,7 +16,7 @@ import httpx
 import models
 from books import check
 
-SAID = "The weather is very nice today."
+SAID = "Good morning, the weather is very nice today."
 
 
 def settings(base: str, key: str) -> dict[str, str]:

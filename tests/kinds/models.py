@@ -10,7 +10,7 @@ import av
 import numpy as np
 import onnxruntime
 from huggingface_hub import hf_hub_download
-from piper import PiperVoice
+from piper import PiperVoice, SynthesisConfig
 from safetensors.numpy import load_file
 from tokenizers import Tokenizer
 
@@ -64,8 +64,9 @@ def encoded(samples: np.ndarray, rate: int, form: str, options: dict[str, str] |
 
 
 def speak(text: str) -> np.ndarray:
-    """Samples at 24 kHz."""
-    samples = np.concatenate([chunk.audio_int16_array for chunk in voice().synthesize(text)])
+    """Samples at 24 kHz, the same each time."""
+    even = SynthesisConfig(noise_scale=0, noise_w_scale=0)
+    samples = np.concatenate([chunk.audio_int16_array for chunk in voice().synthesize(text, even)])
     return decoded(encoded(samples, voice().config.sample_rate, "wav"), 24_000)
 
 

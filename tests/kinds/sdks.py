@@ -15,7 +15,7 @@ import openai
 from books import check
 from PIL import Image
 
-SAID = "The weather is very nice today."
+SAID = "Good morning, the weather is very nice today."
 
 
 def is_said(text: str) -> bool:

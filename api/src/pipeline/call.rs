@@ -109,7 +109,8 @@ fn is_on_socket(read: &ReadRequest) -> bool {
 fn on_line(read: &ReadRequest, chosen: &ChosenTarget) -> Box<OnLine> {
     let (fit, target) = (&read.fit, chosen.target.clone());
     let attached = kinds::Attached { tokens: fit.prompt_tokens, ..kinds::Attached::default() };
-    let line = Line { found: fit.found.clone(), model: fit.model.clone(), target, attached };
+    let asked = read.asked.head.model.as_str().into();
+    let line = Line { asked, found: fit.found.clone(), model: fit.model.clone(), target, attached };
     Box::new(OnLine {
         line,
         body: read.body.clone(),

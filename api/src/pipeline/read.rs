@@ -3,7 +3,6 @@
 use super::{IdentifiedRequest, ReadRequest, attached, cache, person};
 use crate::fit::estimate_cost;
 use crate::outgoing::PreparedRequest;
-use crate::relay::Line;
 use crate::{request_rules, responses};
 use dialects::Wire;
 use dialects::conversation::Conversation;
@@ -60,15 +59,17 @@ pub(super) async fn read(
     let by_time = app.timed_priorities.of(&caller).filter(|_| caller.pass.is_none());
     let priority = priority::choose(&caller, by_time, &headers, head.service, app.priorities)?;
     let max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
-    // A conversation by voice stays where it was opened, as long as its key may ask that model.
-    let found = match line.as_ref().map_or_else(|| find(app, &caller, &head.model), |line| on_line(&caller, line)) {
+    let model = line.as_ref().map_or(head.model.as_str(), |line| &line.asked);
+    let found = match find(app, &caller, model) {
         // The group may have it since a moment ago.
         Err(Error::UnknownModel { .. }) => {
             app.catch_up_models().await;
-            find(app, &caller, &head.model)?
+            find(app, &caller, model)?
         }
         found => found?,
     };
+    // A conversation by voice stays where it was opened, as long as its key may ask for that model.
+    let found = line.as_ref().map_or(found, |line| line.found.clone());
     context.pool = Some(found.pool.label.clone());
     let said = (caller.pass.is_none() && app.caches.may_have(&caller)).then(|| body.clone());
     if said.is_some() {
@@ -127,11 +128,6 @@ pub(super) async fn read(
         Box::pin(cache::look(app, &mut read, (&headers, &said), context)).await;
     }
     Ok(read)
-}
-
-fn on_line(caller: &Caller, line: &Line) -> Result<ResolvedModel, Error> {
-    let is_allowed = caller.models.allows(&line.model) || caller.models.allows(&line.found.model);
-    if is_allowed { Ok(line.found.clone()) } else { Err(Error::ModelNotAllowed { model: line.model.to_string() }) }
 }
 
 /// Headers by which clients tell LiteLLM what has no counterpart here.

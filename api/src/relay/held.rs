@@ -15,6 +15,8 @@ use tokio::time::Instant;
 /// Where a WebSocket to a provider leads. In the extensions of a request it says that this one is to go there.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
+    /// The model that its client has asked for; `found` may stand behind that.
+    pub(crate) asked: Arc<str>,
     pub(crate) found: ResolvedModel,
     /// The model that is paid for.
     pub(crate) model: Arc<str>,

@@ -48,7 +48,8 @@ async fn read(request: Request) -> Value {
     while let Some(field) = form.next_field().await.unwrap() {
         let (name, file) = (field.name().unwrap().to_owned(), field.file_name().map(str::to_owned));
         let bytes = field.bytes().await.unwrap();
-        fields[name] = file.map_or_else(|| json!(String::from_utf8_lossy(&bytes)), |file| json!([file, bytes.len(), hash(&bytes)]));
+        fields[name] = file
+            .map_or_else(|| json!(String::from_utf8_lossy(&bytes)), |file| json!([file, bytes.len(), hash(&bytes)]));
     }
     fields
 }

@@ -81,15 +81,26 @@ async fn start() -> (TestApp, Got) {
             tokio::spawn(converse(stream, noted.clone()));
         }
     });
-    let gone = |pool: support::Pool| pool.set("base_url", "http://127.0.0.1:1/v1").set("fallback", vec![toml::Value::from("voice")]);
-    let app = app().pool("voice", |pool| pool.set("base_url", url)).pool("gone", gone).set("prices.whisper.minute_nano_usd", 6_000_000);
+    let gone = |pool: support::Pool| {
+        pool.set("base_url", "http://127.0.0.1:1/v1").set("fallback", vec![toml::Value::from("voice")])
+    };
+    let app = app()
+        .pool("voice", |pool| pool.set("base_url", url))
+        .pool("gone", gone)
+        .set("prices.whisper.minute_nano_usd", 6_000_000);
     let prices = [("input", 1), ("output", 1), ("media_input", 10), ("media_output", 10)];
-    let app = prices.iter().fold(app, |app, (part, times)| app.set(&format!("prices.voice.{part}_nano_usd_per_1k"), times * 1_000_000));
+    let app = prices
+        .iter()
+        .fold(app, |app, (part, times)| app.set(&format!("prices.voice.{part}_nano_usd_per_1k"), times * 1_000_000));
     (app.start().await.unwrap(), got)
 }
 
 async fn costs(app: &TestApp, count: usize) -> Vec<Value> {
-    usage_rows(&app.client, count).await.iter().map(|row| json!([row["model"], row["cost_nano_usd"], row["incomplete"]])).collect()
+    usage_rows(&app.client, count)
+        .await
+        .iter()
+        .map(|row| json!([row["model"], row["cost_nano_usd"], row["incomplete"]]))
+        .collect()
 }
 
 #[tokio::test]
@@ -102,14 +113,19 @@ async fn each_answer_and_each_transcription_is_charged_as_its_provider_says() {
     let input = json!({"transcription": {"model": "whisper"}});
     socket.send(json!({"type": "session.update", "session": {"instructions": "I am ann@example.com", "audio": {"input": input}}})).await;
     let set = socket.next().await["session"]["audio"]["input"].clone();
-    assert_eq!(set, json!({"transcription": {"model": "whisper"}, "turn_detection": {"type": "server_vad", "threshold": 0.7, "create_response": true}}));
+    assert_eq!(
+        set,
+        json!({"transcription": {"model": "whisper"}, "turn_detection": {"type": "server_vad", "threshold": 0.7, "create_response": true}})
+    );
     socket.send(json!({"type": "input_audio_buffer.append", "audio": second()})).await;
     assert_eq!(socket.until("response.output_audio.delta").await["delta"], second());
     socket.until("response.done").await;
     socket.send(json!({"type": "speak_unasked"})).await;
     socket.until("response.done").await;
     // It speaks two seconds, which are 40 tokens, and is stopped for that.
-    socket.send(json!({"type": "response.create", "response": {"instructions": "endless", "max_output_tokens": 30}})).await;
+    socket
+        .send(json!({"type": "response.create", "response": {"instructions": "endless", "max_output_tokens": 30}}))
+        .await;
     assert_eq!(socket.until("response.done").await["type"], "response.done");
     let expected = [("voice", 0), ("whisper", 200_000), ("voice", 10_120_000), ("voice", 190_000), ("voice", 520_000)];
     assert_eq!(costs(&app, 5).await, expected.map(|(model, cost)| json!([model, cost, null])));
@@ -131,9 +147,13 @@ async fn the_last_answer_is_as_long_as_the_budget_allows_and_then_the_conversati
             refusal => break refusal,
         }
     };
-    assert_eq!((&refusal["error"]["code"], &refusal["error"]["event_id"]), (&json!("insufficient_quota"), &json!("mine")));
+    assert_eq!(
+        (&refusal["error"]["code"], &refusal["error"]["event_id"]),
+        (&json!("insufficient_quota"), &json!("mine"))
+    );
     assert_eq!((answers, socket.next().await["code"].clone()), (2, json!(1008)));
-    let caps: Vec<u64> = got.lock().unwrap().iter().filter_map(|event| event["response"]["max_output_tokens"].as_u64()).collect();
+    let caps: Vec<u64> =
+        got.lock().unwrap().iter().filter_map(|event| event["response"]["max_output_tokens"].as_u64()).collect();
     // What is left, less the conversation that is read again, at the price of sound.
     assert!(matches!(caps[..], [3_400..=3_500, 1_400..=1_460]), "{caps:?}");
 }

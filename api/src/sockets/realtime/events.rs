@@ -3,6 +3,7 @@
 use super::running::Running;
 use super::settings::OWN_UPDATE;
 use super::{Conversation, End};
+use crate::fit::SPOKEN_OUTPUT_MAX;
 use crate::relay::{HeldCall, Line};
 use crate::request_rules;
 use crate::settlement::Ending;
@@ -23,9 +24,6 @@ use tokio_tungstenite::tungstenite::Message;
 
 /// A token of a speaker's voice lasts so long. Source: OpenAI, "Managing costs" of the Realtime API.
 const HEARD_MS_PER_TOKEN: u64 = 100;
-
-/// The highest cap that a provider takes as a number. Source: `realtime_response_create_params.py` of OpenAI's SDK.
-const CAP_MAX: u64 = 4_096;
 
 /// What is looked at of every event. Sound is most of them, and is not copied.
 #[derive(Deserialize)]
@@ -155,7 +153,7 @@ impl Conversation {
         if let Some(cap) =
             held.on.cap.filter(|cap| screened["max_output_tokens"] != *cap && event["response"].is_object())
         {
-            event["response"]["max_output_tokens"] = cap.min(CAP_MAX).into();
+            event["response"]["max_output_tokens"] = cap.min(SPOKEN_OUTPUT_MAX).into();
         }
         self.asked.push_back((event["event_id"].clone(), Running::new(held)));
         self.tell_provider(event.to_string()).await
