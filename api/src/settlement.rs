@@ -91,8 +91,8 @@ pub(crate) struct CallTerms {
     /// Its kind, where it is no chat and no embedding; and what is known of one whose size its request tells.
     pub(crate) kind: Option<&'static Kind>,
     pub(crate) measure: Option<Box<Measure>>,
-    /// Learns what it used and what its vendor takes for writing a cache, if it is answered to the end.
-    pub(crate) used: Option<Arc<OnceLock<(Usage, [u64; 2])>>>,
+    /// Learns what it used, if it is answered to the end.
+    pub(crate) used: Option<Used>,
     /// Whether its cloud keeps it in one region, and its price takes more for that. No answer says so there.
     pub(crate) in_region: bool,
     /// What a token costs that its vendor puts into a cache; see [`Price::charge`].
@@ -114,6 +114,9 @@ pub(crate) struct CallTerms {
     /// What admission decided; it is written down with its end.
     pub(crate) decision: Option<Box<Decision>>,
 }
+
+/// What an answer used, and what its vendor takes for writing a cache, once that is known.
+pub(crate) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
 
 /// A call that is running. Dropping it ends it: with what was counted where it streams, else as unknown. However it ends,
 /// a call that never passed its gate is void: everything is given back, and there is no usage row.

@@ -1,6 +1,7 @@
 //! WebSockets of clients: the handshake, and what all of them do. Nothing is decided here: each answer on one is a request that goes through
 //! the pipeline, with the headers of the handshake. Source: RFC 6455, 4.2.
 
+mod counted;
 mod realtime;
 mod responses;
 
@@ -10,6 +11,7 @@ pub(crate) use responses::open as open_responses;
 use crate::{credential, idempotency, inference};
 use axum::body::Body;
 use bytes::Bytes;
+use counted::Counted;
 use dialects::Route;
 use dialects::chat::Keep;
 use dialects::sse::{Judge, Scanner};
@@ -24,7 +26,7 @@ use http::header::{
     SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
-use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -140,6 +142,7 @@ impl Handshake {
     /// Says yes with these headers; `serve` gets the socket once the client has that.
     fn accept<F>(
         self,
+        group: RouteGroup,
         mut headers: HeaderMap,
         serve: impl FnOnce(Asker, ClientSocket) -> F + Send + 'static,
     ) -> Response<Body>
@@ -157,10 +160,13 @@ impl Handshake {
             let most = Some(asker.app.bodies.bytes_max);
             let config =
                 WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
-            let stream = WebSocketStream::from_raw_socket(TokioIo::new(stream), Role::Server, Some(config)).await;
+            let key_id = asker.caller(group).await.map_or([0; 16], |caller| caller.key_id);
+            let stream =
+                Counted { io: TokioIo::new(stream), memory: asker.app.bodies.memory.arriving(key_id), refused: None };
+            let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
             let (now, mut looks) = (Instant::now(), tokio::time::interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY));
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            serve(asker, ClientSocket { stream, stopping, looks, opened: now, last_sent: now }).await;
+            serve(asker, ClientSocket { stream, key_id, stopping, looks, opened: now, last_sent: now }).await;
         };
         *handover.serving.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(serving));
         let mut response = Response::new(Body::empty());
@@ -201,7 +207,8 @@ impl Asker {
 
 /// A client's socket.
 struct ClientSocket {
-    stream: WebSocketStream<TokioIo<Upgraded>>,
+    stream: WebSocketStream<Counted>,
+    key_id: [u8; 16],
     stopping: CancellationToken,
     looks: Interval,
     opened: Instant,
@@ -213,7 +220,8 @@ enum Heard {
     Text(Bytes),
     /// It is time to look at its key, and at whether it is to end.
     Look,
-    TooLarge,
+    /// A message is too large, or there is no room for it now. Nothing more can be read.
+    TooLarge(Error),
     Gone,
 }
 
@@ -221,15 +229,23 @@ impl ClientSocket {
     /// What comes next; messages only while it `listens`.
     async fn next(&mut self, listens: bool) -> Heard {
         loop {
-            tokio::select! {
+            let message = tokio::select! {
                 _ = self.looks.tick() => return Heard::Look,
-                message = self.stream.next(), if listens => match message {
-                    Some(Ok(Message::Text(text))) => return Heard::Text(text.into()),
-                    Some(Ok(Message::Binary(bytes))) => return Heard::Text(bytes),
-                    Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
-                    Some(Err(tungstenite::Error::Capacity(_))) => return Heard::TooLarge,
-                    Some(Ok(Message::Close(_)) | Err(_)) | None => return Heard::Gone,
-                },
+                message = self.stream.next(), if listens => message,
+            };
+            match message {
+                Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => {
+                    self.stream.get_mut().memory.restart();
+                    return Heard::Text(message.into_data());
+                }
+                Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
+                Some(Err(tungstenite::Error::Capacity(_))) => {
+                    let limit = self.stream.get_config().max_message_size.unwrap_or_default();
+                    return Heard::TooLarge(Error::BodyTooLarge { limit });
+                }
+                Some(Ok(Message::Close(_)) | Err(_)) | None => {
+                    return self.stream.get_mut().refused.take().map_or(Heard::Gone, Heard::TooLarge);
+                }
             }
         }
     }
@@ -258,6 +274,10 @@ impl ClientSocket {
         let closed = async {
             let _ = self.stream.close(Some(CloseFrame { code, reason: reason.into() })).await;
             while let Some(Ok(_)) = self.stream.next().await {}
+            // The rest of a message that was refused.
+            let io = &mut self.stream.get_mut().io;
+            let _ = tokio::io::AsyncWriteExt::shutdown(io).await;
+            let _ = tokio::io::copy(io, &mut tokio::io::sink()).await;
         };
         let _ = tokio::time::timeout(CLOSED_WITHIN, closed).await;
     }

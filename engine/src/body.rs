@@ -7,7 +7,7 @@ mod room;
 mod upload;
 
 pub use rest::WatchedBody;
-pub use room::BodyMemory;
+pub use room::{ArrivingMemory, BodyMemory};
 pub use upload::{Upload, collect_any};
 
 use crate::error::Error;

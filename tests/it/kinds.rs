@@ -271,7 +271,7 @@ async fn scopes_rates_and_providers_without_a_kind_refuse_it() {
 
     // A model that does not chat is tried with what it does.
     let added = done(&app, &["model", "add", "new", "--url", &provider.url]).await;
-    assert_eq!(added["tried"][0]["call"], "completions", "{added}");
+    assert_eq!(added["tried"][0]["calls"][0]["call"], "completions", "{added}");
 }
 
 #[tokio::test]

@@ -127,3 +127,26 @@ async fn a_node_that_drains_ends_the_answer_that_runs_and_then_the_socket() {
     assert!(app.gateway.wait_exit(PATIENCE).await.unwrap().success());
     assert_eq!(app.upstream.stats().requests, 1);
 }
+
+#[tokio::test]
+async fn a_message_takes_the_memory_of_its_key_while_it_comes_in() {
+    use tokio::io::AsyncWriteExt;
+    let app = app().pool("m", |pool| pool).set("http.max_bodies_mb", 4).start().await.unwrap();
+    let mut whole = Socket::open(&app.client, "/v1/responses").await.unwrap();
+    // More than the key may hold at once passes one after the other.
+    for _ in 0..4 {
+        assert_eq!(
+            whole.respond(json!({"input": "a ".repeat(350_000), "store": false, "generate": false})).await["type"],
+            "response.completed"
+        );
+        whole.respond(json!({"input": "a", "store": false, "generate": false})).await;
+    }
+    // Two thirds of each of two messages of 2 MB; the key has room for one.
+    let begun = [&[0x81, 0xff][..], &2_000_000_u64.to_be_bytes(), &[0; 4], &vec![b' '; 1_400_000]].concat();
+    let mut other = Socket::open(&app.client, "/v1/responses").await.unwrap();
+    for socket in [&mut whole, &mut other] {
+        socket.0.get_mut().write_all(&begun).await.unwrap();
+    }
+    let refusal = tokio::select! { event = whole.next() => event, event = other.next() => event };
+    assert_eq!((&refusal["type"], &refusal["status"]), (&json!("error"), &json!(429)), "{refusal}");
+}

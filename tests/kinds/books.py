@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import math
 import pathlib
 import time
 import urllib.request
@@ -50,8 +49,8 @@ def check(what: str, holds: object, seen: object = "") -> None:
         raise SystemExit(1)
 
 
-def check_rows(base: str, estimated: int = 0) -> None:
-    """Each call that the server has noted has its row, with the cost of what it used. So many may be guesses, which are not below it."""
+def check_rows(base: str) -> None:
+    """Each call that the server has noted has its row, with the cost of what it used."""
     until, rows = time.monotonic() + 10, []
     while len(rows) < len(server.USED) and time.monotonic() < until:
         time.sleep(0.2)
@@ -59,8 +58,8 @@ def check_rows(base: str, estimated: int = 0) -> None:
     check("as many rows as calls", len(rows) == len(server.USED), len(rows))
     for row, (kind, used) in zip(rows, server.USED):
         price = MODELS[row["model"]][1]
-        most = math.inf if row["incomplete"] == "estimated" else PADDING * price if row["model"] == "whisper" else 0
+        most = PADDING * price if row["model"] == "whisper" else 0
         over = row["cost_nano_usd"] - used * price
         holds = (row["kind"] or "") == kind and -min(most, PADDING * price) <= over <= most
         check(f"{kind or 'embeddings'} used {used:g}:", holds, f"{row['units'] or row['charged_tokens']}, {row['cost_nano_usd']} nano-USD {row['incomplete'] or ''}")
-    check("no other row is a guess", sum(row["incomplete"] is not None for row in rows) == estimated)
+    check("no row is a guess", all(row["incomplete"] is None for row in rows))

@@ -93,7 +93,7 @@ def main() -> None:
         books.admin(base, "PUT", "/caches/key:paid", {})
         first, second = (client.embeddings.with_raw_response.create(model="minilm", input=SAID) for _ in range(2))
         check("embeddings, and again out of the cache:", second.headers["x-tokligence-cache"] == "hit" and first.content == second.content)
-        books.check_rows(base, estimated=1)
+        books.check_rows(base)
 
 
 if __name__ == "__main__":

@@ -56,7 +56,7 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
     if screening.is_some_and(|rules| rules.outside.is_some()) {
         return reply::finish(&app, &context, Err(Error::NotScreened));
     }
-    handshake.accept(opened.into_parts().0.headers, move |asker, client| {
+    handshake.accept(RouteGroup::Audio, opened.into_parts().0.headers, move |asker, client| {
         Conversation::new(asker, client, provider, on.line).serve()
     })
 }
@@ -167,7 +167,7 @@ impl Conversation {
             heard = self.client.next(listens) => match heard {
                 Heard::Text(event) => self.of_client(&event).await,
                 Heard::Look => self.look().await,
-                Heard::TooLarge => self.end_with(&Error::BodyTooLarge { limit: self.asker.app.bodies.bytes_max }).await,
+                Heard::TooLarge(error) => self.end_with(&error).await,
                 Heard::Gone => Err(End::ClientLeft),
             },
         }

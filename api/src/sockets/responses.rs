@@ -36,7 +36,7 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
         let mut handshake = Handshake::of(app.clone(), request)?;
         context.caller = Some(handshake.asker.caller(RouteGroup::Chat).await?);
         without_beta(Arc::make_mut(&mut handshake.asker.headers));
-        Ok(handshake.accept(HeaderMap::new(), serve))
+        Ok(handshake.accept(RouteGroup::Chat, HeaderMap::new(), serve))
     };
     let outcome = opened.await;
     reply::finish(&app, &context, outcome)
@@ -81,7 +81,7 @@ struct Connection {
 
 async fn serve(asker: Asker, mut client: ClientSocket) {
     let (says, mut said) = mpsc::channel(16);
-    let key_id = asker.caller(RouteGroup::Chat).await.map_or([0; 16], |caller| caller.key_id);
+    let key_id = client.key_id;
     let (answers, running, waiting, remembered) = Default::default();
     let mut connection = Connection { asker, answers, running, waiting, remembered, says, key_id };
     let stopping = client.stopping.clone();
@@ -116,8 +116,7 @@ async fn serve(asker: Asker, mut client: ClientSocket) {
                     }
                     None => client.keep_open().await,
                 },
-                Heard::TooLarge => {
-                    let error = Error::BodyTooLarge { limit: connection.asker.app.bodies.bytes_max };
+                Heard::TooLarge(error) => {
                     client.send(connection.refusal(&error, None)).await;
                     break (CloseCode::Size, "the event is too large");
                 }

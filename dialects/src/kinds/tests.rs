@@ -21,7 +21,9 @@ fn amount(usage: Usage) -> u32 {
 }
 
 /// A kind, its request, its answer; the amount that is held, and amount and tokens that are charged.
-const CASES: [(&str, &str, &str, u32, (u32, u64)); 17] = [
+type Case = (&'static str, &'static str, &'static str, u32, (u32, u64));
+
+const CASES: [Case; 17] = [
     ("completions", r#""prompt":"abc""#, r#"{"usage":{"prompt_tokens":1,"completion_tokens":2}}"#, 0, (0, 3)),
     ("images", r#""prompt":"cat","n":3"#, r#"{"data":[{"url":"a"},{"url":"b"}]}"#, 3, (2, 3)),
     (

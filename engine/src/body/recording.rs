@@ -3,7 +3,8 @@
 use lofty::config::ParseOptions;
 use lofty::file::{AudioFile, FileType, TaggedFileExt};
 use lofty::probe::Probe;
-use matroska_demuxer::MatroskaFile;
+use matroska_demuxer::{Frame, MatroskaFile};
+use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -20,12 +21,24 @@ const BYTES_PER_MS_MOST: u64 = 1_536;
 /// What a file may have beside its sound, as a cover.
 const OTHER_BYTES_MAX: u64 = 1 << 20;
 
+/// A parser gets so many reads, of so many bytes at most: a head may point at itself, or name a title as large as the file.
+const READS_MAX: u32 = 400_000;
+const READ_BYTES_MAX: usize = 16 << 20;
+
+/// A WebM up to this size is gone through where its head has no length.
+const WALKED_BYTES_MAX: u64 = 32 << 20;
+
+/// The longest packet of Opus. Source: RFC 6716, 3.2.5.
+const FRAME_MS_MAX: f64 = 120.0;
+
 /// The length in milliseconds of what stands there in a file, and whether that is a guess. Blocks.
 pub(super) fn length(file: &File, at: Range<u64>) -> (u64, bool) {
     let bytes = at.end - at.start;
-    let part = || BufReader::new(Part { file, at: at.clone(), place: 0 });
+    let reads = Cell::new(0);
+    let part = || BufReader::with_capacity(1 << 10, Part { file, at: at.clone(), place: 0, reads: &reads });
     // A parser that stumbles over a client's bytes has not read them.
-    let said = catch_unwind(AssertUnwindSafe(|| of_tags(part()).or_else(|| of_webm(part())))).ok().flatten();
+    let said = catch_unwind(AssertUnwindSafe(|| of_tags(part()).or_else(|| of_webm(part(), bytes)))).ok().flatten();
+    let said = said.filter(|_| reads.get() < READS_MAX);
     let can_be = |(milliseconds, most): &(u64, u64)| {
         *milliseconds > 0 && bytes <= milliseconds.saturating_mul(*most).saturating_add(OTHER_BYTES_MAX)
     };
@@ -47,11 +60,19 @@ fn of_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     Some((u64::try_from(read.properties().duration().as_millis()).ok()?, most))
 }
 
-/// What a browser records does not say how long it is.
-fn of_webm(part: impl Read + Seek) -> Option<(u64, u64)> {
-    let read = MatroskaFile::open(part).ok()?;
-    let nanoseconds = read.info().duration()? * read.info().timestamp_scale().get() as f64;
-    Some(((nanoseconds / 1e6).ceil() as u64, BYTES_PER_MS_MOST))
+/// What a browser records does not say how long it is; its frames say when they begin.
+fn of_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
+    let mut read = MatroskaFile::open(part).ok()?;
+    let ms_per_tick = read.info().timestamp_scale().get() as f64 / 1e6;
+    if let Some(ticks) = read.info().duration() {
+        return Some(((ticks * ms_per_tick).ceil() as u64, BYTES_PER_MS_MOST));
+    }
+    let (mut frame, mut last_ms, mut frames) = (Frame::default(), 0.0_f64, 0.0);
+    while bytes <= WALKED_BYTES_MAX && read.next_frame(&mut frame).ok()? {
+        (last_ms, frames) = (last_ms.max(frame.timestamp as f64 * ms_per_tick), frames + 1.0);
+    }
+    let frame_ms = (last_ms / (frames - 1.0)).min(FRAME_MS_MAX);
+    (last_ms > 0.0).then(|| ((last_ms + frame_ms).ceil() as u64, BYTES_PER_MS_MOST))
 }
 
 /// A part of a file, as if it were all.
@@ -59,10 +80,15 @@ struct Part<'a> {
     file: &'a File,
     at: Range<u64>,
     place: u64,
+    reads: &'a Cell<u32>,
 }
 
 impl Read for Part<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.reads.set(self.reads.get().saturating_add(1));
+        if self.reads.get() >= READS_MAX || into.len() > READ_BYTES_MAX {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
         let left = (self.at.end - self.at.start).saturating_sub(self.place);
         let most = into.len().min(usize::try_from(left).unwrap_or(usize::MAX));
         let read = if most == 0 { 0 } else { self.file.read_at(&mut into[..most], self.at.start + self.place)? };
@@ -80,5 +106,56 @@ impl Seek for Part<'_> {
         };
         self.place = place.ok_or(io::ErrorKind::InvalidInput)?;
         Ok(self.place)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+
+    const UNKNOWN_SIZE: [u8; 8] = [1, 255, 255, 255, 255, 255, 255, 255];
+
+    fn element(id: &[u8], inner: &[&[u8]]) -> Vec<u8> {
+        let inner = inner.concat();
+        [id, &[0x80 | u8::try_from(inner.len()).unwrap()], &inner].concat()
+    }
+
+    fn length_of_webm(segment: &[u8]) -> (u64, bool) {
+        let kind = [element(b"\x42\x82", &[b"webm"]), element(b"\x42\x87", &[&[4]]), element(b"\x42\x85", &[&[2]])];
+        let head = element(b"\x1a\x45\xdf\xa3", &[&kind.concat()]);
+        let (all, mut file) =
+            ([&head[..], b"\x18\x53\x80\x67", &UNKNOWN_SIZE, segment].concat(), tempfile::tempfile().unwrap());
+        file.write_all(&all).unwrap();
+        length(&file, 0..all.len() as u64)
+    }
+
+    #[test]
+    fn what_a_browser_records_lasts_until_the_end_of_its_last_frame() {
+        let apps = [element(b"\x4d\x80", &[b"Chrome"]), element(b"\x57\x41", &[b"Chrome"])].concat();
+        let track = [
+            element(b"\xd7", &[&[1]]),
+            element(b"\x73\xc5", &[&[1]]),
+            element(b"\x83", &[&[2]]),
+            element(b"\x86", &[b"A_OPUS"]),
+        ];
+        let tracks = element(b"\x16\x54\xae\x6b", &[&element(b"\xae", &[&track.concat()])]);
+        let mut segment = [element(b"\x15\x49\xa9\x66", &[&apps]), tracks].concat();
+        for begins_ms in [0_u16, 3_000] {
+            segment.extend(
+                [&b"\x1f\x43\xb6\x75"[..], &UNKNOWN_SIZE, &element(b"\xe7", &[&begins_ms.to_be_bytes()])].concat(),
+            );
+            segment.extend(
+                (0..50_u16).flat_map(|at| element(b"\xa3", &[b"\x81", &(at * 60).to_be_bytes(), b"\x80", &[7; 100]])),
+            );
+        }
+        assert_eq!(length_of_webm(&segment), (6_000, false));
+    }
+
+    #[test]
+    fn a_head_that_points_at_itself_is_given_up() {
+        let seek_head = b"\x11\x4d\x9b\x74";
+        let seek = element(b"\x4d\xbb", &[&element(b"\x53\xab", &[seek_head]), &element(b"\x53\xac", &[&[0]])]);
+        assert!(length_of_webm(&element(seek_head, &[&seek])).1);
     }
 }

@@ -76,7 +76,37 @@ pub(crate) struct HeldMemory {
     bytes: u64,
 }
 
+/// The memory of a message that is still coming in on a socket; it is free again once the next one begins.
+#[derive(Debug)]
+pub struct ArrivingMemory {
+    held: HeldMemory,
+    bytes: usize,
+}
+
+impl ArrivingMemory {
+    /// Notes that more of it has come.
+    ///
+    /// # Errors
+    /// [`Error::NoMemory`] with the time at which there may be some.
+    pub fn add(&mut self, bytes: usize) -> Result<(), Error> {
+        self.bytes += bytes;
+        if self.bytes > SMALL_MAX { self.held.grow(bytes) } else { Ok(()) }
+    }
+
+    /// Begins the next message.
+    pub fn restart(&mut self) {
+        if std::mem::take(&mut self.bytes) > SMALL_MAX {
+            self.held = HeldMemory { room: self.held.room.clone(), key: self.held.key, bytes: 0 };
+        }
+    }
+}
+
 impl BodyMemory {
+    /// Room for what comes in on a socket of a key.
+    pub fn arriving(&self, key: KeyId) -> ArrivingMemory {
+        ArrivingMemory { held: HeldMemory { room: self.0.clone(), key, bytes: 0 }, bytes: 0 }
+    }
+
     /// `most_mb` of 0: a part of what the process may use.
     pub(crate) fn new(most_mb: u64) -> Self {
         let most = match most_mb {

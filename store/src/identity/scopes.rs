@@ -147,8 +147,8 @@ mod tests {
     #[test]
     fn no_scope_is_every_group_but_admin() {
         let allowed = |scopes: Scopes| RouteGroup::ALL.map(|group| scopes.allows(group));
-        assert_eq!(allowed(Scopes::default()), [true, true, true, false, false]);
-        assert_eq!(allowed(Scopes::parse(["chat", "admin"]).unwrap()), [true, false, false, true, false]);
+        assert_eq!(allowed(Scopes::default()), [true, true, true, false, false, true, true]);
+        assert_eq!(allowed(Scopes::parse(["chat", "admin"]).unwrap()), [true, false, false, true, false, false, false]);
         assert_eq!(Scopes::parse(["admin", "chat"]).unwrap().names().collect::<Vec<_>>(), ["chat", "admin"]);
         assert!(matches!(Scopes::parse(["root"]), Err(StoreError::Invalid { field: "scopes", .. })));
     }

@@ -1,0 +1,40 @@
+//! A client's connection below its WebSocket, which takes room among the bodies of its key for what is read of a message.
+
+use engine::body::ArrivingMemory;
+use engine::error::Error;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+pub(super) struct Counted {
+    pub(super) io: TokioIo<Upgraded>,
+    pub(super) memory: ArrivingMemory,
+    /// Why reading has failed, where there was no room.
+    pub(super) refused: Option<Error>,
+}
+
+impl AsyncRead for Counted {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.io).poll_read(cx, into))?;
+        self.refused = self.memory.add(into.filled().len() - before).err();
+        Poll::Ready(if self.refused.is_some() { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(()) })
+    }
+}
+
+impl AsyncWrite for Counted {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}
