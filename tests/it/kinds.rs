@@ -322,9 +322,9 @@ async fn they_are_traced_and_open_the_circuit_of_a_provider_that_fails() {
     let spans = json!(crate::traces::spans(&hook, 3).await).to_string();
     assert!(spans.contains("\"request voice\"") && spans.contains("\"speech voice\""), "{spans}");
 
-    for _ in 0..2 {
-        assert!(speak("down").await.status >= 500);
-    }
+    // The ledger opens it a moment after the second failure.
+    let opened = async { while speak("down").await.error_code() != "circuit_open" {} };
+    tokio::time::timeout(crate::rig::PATIENCE, opened).await.unwrap();
     let calls = provider.got().len();
     assert_eq!((speak("down").await.error_code().as_str(), provider.got().len()), ("circuit_open", calls));
 }
