@@ -1,0 +1,169 @@
+//! What models of news know nothing of, and forms give away: addresses by their shape; birth dates, document numbers and names by the label before
+//! them, the name of their member, or the head of their column.
+
+mod cells;
+mod words;
+
+use crate::found::{Found, Kind};
+use regex::Regex;
+use std::ops::Range;
+use std::sync::LazyLock;
+
+/// How far before a value its label is looked for.
+///
+/// Units: bytes.
+const NEAR: usize = 60;
+/// Forms have no chances; this is above what filters ask for.
+const SCORE: f32 = 0.85;
+
+/// Values of a shape, which count behind a label.
+struct Labelled {
+    kind: Kind,
+    value: Regex,
+    /// Matches at the end of what stands before a value, as [`plain`] writes it.
+    label: Regex,
+}
+
+struct Forms {
+    labelled: [Labelled; 2],
+    address: Regex,
+    /// A title or a label, and the name as its group.
+    titled: Regex,
+    /// Members and heads of columns of which the whole value counts.
+    whole: [(Kind, Regex); 2],
+}
+
+static FORMS: LazyLock<Forms> = LazyLock::new(|| {
+    let built = |pattern: &str| Regex::new(pattern).expect("the patterns are constant, and tests build them");
+    let label = |words: &str, between: &str| built(&format!(r"(?:^|[^a-z])(?:{words})(?:{between})*$"));
+    Forms {
+        labelled: [
+            Labelled {
+                kind: Kind::BirthDate,
+                value: built(&words::date()),
+                label: label(words::BIRTH, words::BEFORE_DATE),
+            },
+            Labelled {
+                kind: Kind::DocumentNumber,
+                value: built(words::NUMBER),
+                label: label(&words::document(), &words::before_number()),
+            },
+        ],
+        address: built(&words::address()),
+        titled: built(&words::titled()),
+        whole: [(Kind::Person, words::OF_NAME), (Kind::Address, words::OF_ADDRESS)]
+            .map(|(kind, words)| (kind, built(&format!("^(?:{words})$")))),
+    }
+});
+
+/// Finds them in a text that is the value of a member of this name.
+pub(crate) fn find(text: &str, member: &str) -> Vec<Found> {
+    let forms = &*FORMS;
+    let mut found = Vec::new();
+    let mut add = |kind, at: Range<usize>| found.push(Found { kind, at, score: SCORE });
+    forms.address.find_iter(text).for_each(|one| add(Kind::Address, one.range()));
+    let names = forms.titled.captures_iter(text).filter_map(|groups| groups.iter().skip(1).flatten().next());
+    names.for_each(|name| add(Kind::Person, name.range()));
+    for Labelled { kind, value, label } in &forms.labelled {
+        for one in value.find_iter(text).filter(|one| is_value(*kind, one.as_str())) {
+            let before = &text[text.ceil_char_boundary(one.start().saturating_sub(NEAR))..one.start()];
+            if label.is_match(&plain(before)) {
+                add(*kind, one.range());
+            }
+        }
+    }
+    for (head, at) in std::iter::once((member, 0..text.len())).chain(cells::cells(text)) {
+        if let Some(kind) = kind_below(&plain(head), &text[at.clone()]) {
+            add(kind, at);
+        }
+    }
+    found
+}
+
+/// What a whole value is by its member or its column.
+fn kind_below(head: &str, value: &str) -> Option<Kind> {
+    if value.len() > 120 || value.contains('\n') {
+        return None;
+    }
+    let is_whole = |pattern: &Regex| pattern.find(value).is_some_and(|one| one.len() == value.len());
+    let labelled =
+        FORMS.labelled.iter().find(|of| of.label.is_match(head) && is_whole(&of.value) && is_value(of.kind, value));
+    let fits = |kind: Kind| match kind {
+        Kind::Person => {
+            value.starts_with(|letter: char| letter.is_alphabetic() && !letter.is_lowercase())
+                && value.chars().all(|letter| letter.is_alphabetic() || " ,.'’-\u{a0}\u{3000}".contains(letter))
+        }
+        _ => {
+            value.contains(char::is_numeric)
+                && value.contains(char::is_alphabetic)
+                && !value.contains(['@', ':'])
+                && (value.contains(' ') || !value.is_ascii())
+        }
+    };
+    let whole = || FORMS.whole.iter().find(|(kind, heads)| heads.is_match(head) && fits(*kind)).map(|(kind, _)| *kind);
+    labelled.map(|of| of.kind).or_else(whole)
+}
+
+fn is_value(kind: Kind, value: &str) -> bool {
+    kind != Kind::DocumentNumber || value.chars().filter(char::is_ascii_digit).count() >= 4
+}
+
+/// In small letters, with one space between words, also between those of `dateOfBirth` and `date_of_birth`.
+fn plain(label: &str) -> String {
+    let (mut plain, mut last) = (String::with_capacity(label.len()), ' ');
+    for letter in label.chars() {
+        let is_break = !letter.is_alphanumeric() || letter.is_uppercase() && last.is_lowercase();
+        if is_break && !plain.is_empty() && !plain.ends_with(' ') {
+            plain.push(' ');
+        }
+        if letter.is_alphanumeric() {
+            plain.extend(letter.to_lowercase());
+        }
+        last = letter;
+    }
+    plain.truncate(plain.trim_end().len());
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(text: &str, member: &str) -> String {
+        let found = crate::found::joined(text, find(text, member));
+        found.into_iter().map(|one| format!("{}:{}", one.kind.name(), &text[one.at])).collect::<Vec<_>>().join(" | ")
+    }
+
+    #[test]
+    fn values_are_found_by_their_labels_and_shapes() {
+        for (text, expected) in [
+            ("DOB: 03/04/1971, seen 05/06/2026", "BIRTH_DATE:03/04/1971"),
+            ("she was born on 3rd March 1971.", "BIRTH_DATE:3rd March 1971"),
+            ("Frau Öztürk, geb. am 1.2.1960", "PERSON:Öztürk | BIRTH_DATE:1.2.1960"),
+            ("née le 14 août 1988", "BIRTH_DATE:14 août 1988"),
+            ("生年月日：1990年5月3日", "BIRTH_DATE:1990年5月3日"),
+            ("passport no. C01X00T47 and order 5512345", "DOCUMENT_NUMBER:C01X00T47"),
+            ("Patientennummer: 44-120931", "DOCUMENT_NUMBER:44-120931"),
+            ("staffId=E20417", "DOCUMENT_NUMBER:E20417"),
+            ("to 12 Mill Road, Leeds LS6 2AB by noon", "ADDRESS:12 Mill Road, Leeds LS6 2AB"),
+            ("in der Lindenstraße 4a, 50674 Köln an", "ADDRESS:Lindenstraße 4a, 50674 Köln"),
+            ("au 8 rue de la Paix, 75002 Paris", "ADDRESS:8 rue de la Paix, 75002 Paris"),
+            ("en Calle Mayor 5, 28013 Madrid", "ADDRESS:Calle Mayor 5, 28013 Madrid"),
+            ("Dear Dr. van der Berg, hello", "PERSON:van der Berg"),
+            ("氏名：山田 太郎", "PERSON:山田 太郎"),
+            ("The patient had 12000 steps; the license is from 2024-01-02; name: Build Image", ""),
+        ] {
+            assert_eq!(shown(text, ""), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn members_and_heads_of_columns_are_labels() {
+        assert_eq!(shown("1984-03-02", "dateOfBirth"), "BIRTH_DATE:1984-03-02");
+        assert_eq!(shown("1984-03-02", "createdAt"), "");
+        assert_eq!(shown("Wanjiru", "last_name"), "PERSON:Wanjiru");
+        let table = "surname;dob;seen\nOkafor;1.2.1960;3.4.2026\n\"Lee; Ann\";2.3.1970;3.4.2026";
+        assert_eq!(shown(table, ""), "PERSON:Okafor | BIRTH_DATE:1.2.1960 | BIRTH_DATE:2.3.1970");
+        assert_eq!(shown("| MRN | ward |\n|---|---|\n| 8812345 | 41200 |", ""), "DOCUMENT_NUMBER:8812345");
+    }
+}

@@ -1,0 +1,38 @@
+//! The cells of tables in a text, as CSV and Markdown write them.
+
+use std::ops::Range;
+
+const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
+
+/// Each cell with the head of its column. A line is a head until one comes with another number of cells.
+pub(super) fn cells(text: &str) -> Vec<(&str, Range<usize>)> {
+    let (mut all, mut begin) = (Vec::new(), 0);
+    let mut table: Option<(char, Vec<Range<usize>>)> = None;
+    for line in text.split_inclusive('\n') {
+        let row = |separator| row(line, begin, separator);
+        match table.as_ref().map(|(separator, heads)| (heads, row(*separator))) {
+            Some((heads, cells)) if heads.len() == cells.len() => {
+                all.extend(heads.iter().map(|at| &text[at.clone()]).zip(cells));
+            }
+            _ => table = SEPARATORS.into_iter().find(|sign| line.contains(*sign)).map(|sign| (sign, row(sign))),
+        }
+        begin += line.len();
+    }
+    all
+}
+
+/// The cells of a line that begins at a place, without their quotes and the spaces around them.
+fn row(line: &str, mut begin: usize, separator: char) -> Vec<Range<usize>> {
+    let mut is_quoted = false;
+    let parts = |letter: char| {
+        is_quoted ^= letter == '"';
+        letter == separator && !is_quoted
+    };
+    let is_around = |letter: char| letter.is_whitespace() || letter == '"';
+    let cells = line.split(parts).map(|cell| {
+        let first = begin + cell.len() - cell.trim_start_matches(is_around).len();
+        begin += cell.len() + 1;
+        first..first + cell.trim_matches(is_around).len()
+    });
+    cells.collect()
+}

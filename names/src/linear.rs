@@ -1,0 +1,133 @@
+//! A linear layer, where nearly all the time goes: with the weights as they were published, or with whole numbers in their place.
+
+use crate::weights::Weights;
+use anyhow::Result;
+use rten_gemm::{GemmExecutor, GemmInputA, GemmInputB, GemmOptions, PackedBMatrix, QuantParams};
+use rten_simd::SimdOp;
+use rten_tensor::NdTensorView;
+use rten_vecmath::MinMax;
+
+/// How weights are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Precision {
+    Int8,
+    Float32,
+}
+
+/// `input * weights + bias`, for rows of inputs.
+pub(crate) struct Linear {
+    inputs: usize,
+    bias: Vec<f32>,
+    weights: Packed,
+}
+
+enum Packed {
+    Float(PackedBMatrix<f32>),
+    /// With what a step is worth, for each output.
+    Whole(PackedBMatrix<i8>, Vec<f32>),
+}
+
+const FITS: &str = "the shapes were checked when the model was read";
+
+impl Linear {
+    pub(crate) fn load(
+        file: &Weights<'_>,
+        name: &str,
+        [inputs, outputs]: [usize; 2],
+        precision: Precision,
+    ) -> Result<Self> {
+        let weights = file.rows(&format!("{name}.weight"), inputs)?;
+        anyhow::ensure!(weights.len() == inputs * outputs, "{name} has not the {outputs} outputs of config.json");
+        Ok(Self::new(&weights, file.rows(&format!("{name}.bias"), outputs)?, precision))
+    }
+
+    /// The weights have a row for each output.
+    fn new(weights: &[f32], bias: Vec<f32>, precision: Precision) -> Self {
+        let (outputs, inputs) = (bias.len(), weights.len() / bias.len());
+        let weights = match precision {
+            Precision::Float32 => {
+                let matrix = NdTensorView::from_data([outputs, inputs], weights);
+                Packed::Float(GemmExecutor::<f32>::new().prepack_b(matrix.permuted([1, 0])))
+            }
+            Precision::Int8 => {
+                let gemm = GemmExecutor::<u8, i8, i32>::new();
+                // Without VNNI two products are added within 16 bits, which have room for weights of 7.
+                let most = if gemm.may_saturate() { 63.0 } else { 127.0 };
+                let step = |row: &[f32]| row.iter().fold(f32::EPSILON, |top, one| top.max(one.abs())) / most;
+                let steps: Vec<f32> = weights.chunks(inputs).map(step).collect();
+                let rows = weights.chunks(inputs).zip(&steps);
+                let whole: Vec<i8> =
+                    rows.flat_map(|(row, step)| row.iter().map(move |one| (one / step).round() as i8)).collect();
+                let matrix = NdTensorView::from_data([outputs, inputs], whole.as_slice());
+                Packed::Whole(gemm.prepack_b(matrix.permuted([1, 0])), steps)
+            }
+        };
+        Self { inputs, bias, weights }
+    }
+
+    pub(crate) fn apply(&self, input: &[f32]) -> Vec<f32> {
+        let rows = input.len() / self.inputs;
+        match &self.weights {
+            Packed::Float(weights) => {
+                let mut out = self.bias.repeat(rows);
+                let input = GemmInputA::Unpacked(NdTensorView::from_data([rows, self.inputs], input));
+                let added = GemmOptions { beta: 1.0, ..GemmOptions::default() };
+                GemmExecutor::<f32>::new().gemm(&mut out, input, GemmInputB::Packed(weights), added).expect(FITS);
+                out
+            }
+            Packed::Whole(weights, steps) => self.apply_whole(input, weights, steps),
+        }
+    }
+
+    /// Each row has a scale of its own, so that what is found in a text does not depend on those that are read with it.
+    fn apply_whole(&self, input: &[f32], weights: &PackedBMatrix<i8>, steps: &[f32]) -> Vec<f32> {
+        let (rows, outputs) = (input.len() / self.inputs, self.bias.len());
+        let (mut whole, mut scales, mut zeros) = (Vec::with_capacity(input.len()), Vec::new(), Vec::new());
+        for row in input.chunks(self.inputs) {
+            let (least, most) = MinMax::new(row).dispatch();
+            let scale = (most.max(0.0) - least.min(0.0)).max(f32::EPSILON) / 255.0;
+            let zero = (-least / scale).round() as u8;
+            let (by, from) = (scale.recip(), f32::from(zero));
+            whole.extend(row.iter().map(|one| rounded((one * by + from).clamp(0.0, 255.0))));
+            scales.push(scale);
+            zeros.push(zero);
+        }
+        let mut sums = vec![0; rows * outputs];
+        let input = GemmInputA::Unpacked(NdTensorView::from_data([rows, self.inputs], whole.as_slice()));
+        let options = GemmOptions { a_quant: Some(QuantParams { zero_point: &zeros }), ..GemmOptions::default() };
+        GemmExecutor::<u8, i8, i32>::new().gemm(&mut sums, input, GemmInputB::Packed(weights), options).expect(FITS);
+        let mut out = Vec::with_capacity(sums.len());
+        for (sums, scale) in sums.chunks(outputs).zip(scales) {
+            out.extend(
+                sums.iter().zip(steps).zip(&self.bias).map(|((sum, step), bias)| *sum as f32 * scale * step + bias),
+            );
+        }
+        out
+    }
+}
+
+/// Behind 2^23 a float has no fraction, and its last bits are the whole number. Unlike a cast, this is done for many at once.
+fn rounded(number: f32) -> u8 {
+    (number + 8_388_608.0).to_bits() as u8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_precisions_give_the_product() {
+        let wave = |count: usize, by: f32| (0..count).map(|at| (at as f32 * by).sin()).collect::<Vec<_>>();
+        let (weights, bias, input) = (wave(20 * 70, 0.37), wave(20, 1.3), wave(3 * 70, 0.91));
+        for (precision, within) in [(Precision::Float32, 1e-4), (Precision::Int8, 0.15)] {
+            let out = Linear::new(&weights, bias.clone(), precision).apply(&input);
+            assert_eq!(out.len(), 3 * 20);
+            for (at, got) in out.iter().enumerate() {
+                let (row, column) = (&input[at / 20 * 70..][..70], &weights[at % 20 * 70..][..70]);
+                let expected = row.iter().zip(column).map(|(one, two)| one * two).sum::<f32>() + bias[at % 20];
+                assert!((got - expected).abs() < within, "{precision:?} {at}: {got} {expected}");
+            }
+        }
+    }
+}

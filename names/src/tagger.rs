@@ -1,0 +1,152 @@
+//! A model with its tokenizer: passages come in, what it finds in each goes out.
+
+use crate::encoder::{Config, Encoder};
+use crate::found::{Found, Kind};
+use crate::linear::Precision;
+use crate::weights::Weights;
+use crate::words::{self, Word};
+use anyhow::{Context, Result, anyhow, ensure};
+use rayon::prelude::*;
+use std::fs;
+use std::path::Path;
+use tokenizers::Tokenizer;
+use tokenizers::models::wordpiece::WordPiece;
+use tokenizers::normalizers::BertNormalizer;
+use tokenizers::pre_tokenizers::bert::BertPreTokenizer;
+
+/// Tokens that go through the model together: enough to be worth a pass over its weights, few enough for a core's cache.
+const BATCH: usize = 192;
+/// Below this a word is of no finding, whatever score is asked for.
+const SCORE_MIN: f32 = 0.3;
+
+pub(crate) struct Tagger {
+    tokenizer: Tokenizer,
+    encoder: Encoder,
+    /// What each label is about.
+    kinds: Vec<Option<Kind>>,
+    /// The tokens before and behind a sequence.
+    ends: [u32; 2],
+    unknown: u32,
+    is_cased: bool,
+    /// It knows capitals, and only labels of what is written with them.
+    needs_capitals: bool,
+}
+
+impl Tagger {
+    pub(crate) fn load(folder: &Path, precision: Precision) -> Result<Self> {
+        let read = |file: &str| fs::read(folder.join(file)).with_context(|| format!("{file} cannot be read"));
+        let config: Config = serde_json::from_slice(&read("config.json")?)
+            .context("config.json is not that of a BERT or DistilBERT for token classification")?;
+        let kinds: Vec<_> = config.id2label.values().map(|label| Kind::of_label(label)).collect();
+        ensure!(
+            kinds.iter().any(Option::is_some),
+            "none of its labels is about people or places: {:?}",
+            config.id2label
+        );
+        let of_tokenizer: serde_json::Value = serde_json::from_slice(&read("tokenizer_config.json")?)?;
+        let is_cased = of_tokenizer["do_lower_case"] == false;
+        let words = WordPiece::from_file(&folder.join("vocab.txt").to_string_lossy()).build();
+        let mut tokenizer = Tokenizer::new(words.map_err(|cause| anyhow!("vocab.txt cannot be read: {cause}"))?);
+        tokenizer.with_normalizer(Some(BertNormalizer::new(
+            true,
+            true,
+            of_tokenizer["strip_accents"].as_bool(),
+            !is_cased,
+        )));
+        tokenizer.with_pre_tokenizer(Some(BertPreTokenizer));
+        let token = |name| tokenizer.token_to_id(name).with_context(|| format!("vocab.txt lacks {name}"));
+        let (ends, unknown) = ([token("[CLS]")?, token("[SEP]")?], token("[UNK]")?);
+        let needs_capitals = is_cased && kinds.iter().flatten().all(|kind| *kind <= Kind::Person);
+        let encoder = Encoder::load(&config, &Weights::new(&read("model.safetensors")?)?, precision)?;
+        let (known, longest) = encoder.sizes();
+        let highest = tokenizer.get_vocab(false).into_values().max().unwrap_or(0);
+        ensure!((highest as usize) < known && longest > 2, "vocab.txt is that of another model");
+        Ok(Self { tokenizer, encoder, kinds, ends, unknown, is_cased, needs_capitals })
+    }
+
+    /// Whether a passage is worth reading.
+    pub(crate) fn reads(&self, passage: &str) -> bool {
+        !self.needs_capitals || passage.chars().any(words::is_capital)
+    }
+
+    /// What it finds in each passage; on all cores.
+    pub(crate) fn tag(&self, passages: &[String]) -> Result<Vec<Vec<Found>>> {
+        let words: Vec<Vec<Word>> = passages.par_iter().map(|passage| self.words(passage)).collect::<Result<_>>()?;
+        let ([before, behind], mut sequences) = (self.ends, Vec::new());
+        for words in &words {
+            let tokens: Vec<u32> = words.iter().flat_map(|word| &word.tokens).copied().collect();
+            let pieces = tokens.chunks(self.encoder.sizes().1 - 2);
+            sequences.extend(pieces.map(|piece| [&[before], piece, &[behind]].concat()));
+        }
+        let chances: Vec<f32> =
+            batches(&sequences).par_iter().flat_map_iter(|batch| self.without_ends(batch)).collect();
+        let mut rest = chances.as_slice();
+        Ok(passages.iter().zip(&words).map(|(passage, words)| self.found(passage, words, &mut rest)).collect())
+    }
+
+    /// The words that the model is given.
+    fn words(&self, passage: &str) -> Result<Vec<Word>> {
+        let tokens = self.tokenizer.encode(passage, false).map_err(|_| anyhow!("vocab.txt has no token for a text"))?;
+        let all = words::of(&tokens);
+        Ok(if self.needs_capitals { words::around_capitals(passage, all, self.unknown) } else { all })
+    }
+
+    fn without_ends(&self, batch: &[&[u32]]) -> Vec<f32> {
+        let (chances, labels) = (self.encoder.chances(batch), self.kinds.len());
+        let (mut own, mut begin) = (Vec::with_capacity(chances.len()), 0);
+        for sequence in batch {
+            own.extend(&chances[(begin + 1) * labels..(begin + sequence.len() - 1) * labels]);
+            begin += sequence.len();
+        }
+        own
+    }
+
+    /// Whole words, each by its first token; those of a kind that follow each other are one finding. Takes their chances from the rest.
+    fn found(&self, passage: &str, words: &[Word], rest: &mut &[f32]) -> Vec<Found> {
+        let mut all = Vec::<Found>::new();
+        for Word { at, tokens } in words {
+            let chances;
+            (chances, *rest) = rest.split_at(tokens.len() * self.kinds.len());
+            // To begin something and to go on with it are two labels.
+            let of =
+                |kind| chances.iter().zip(&self.kinds).filter(move |(_, of)| **of == Some(kind)).map(|(one, _)| one);
+            let scores = Kind::ALL.map(|kind| (kind, of(kind).sum::<f32>()));
+            let best = scores.into_iter().max_by(|one, two| one.1.total_cmp(&two.1));
+            let word = &passage[at.clone()];
+            let is_word = word.contains(char::is_alphanumeric);
+            let Some((kind, score)) = best.filter(|(_, score)| is_word && *score > SCORE_MIN) else { continue };
+            let goes_on = |last: &&mut Found| {
+                let between = passage.get(last.at.end..at.start);
+                last.kind == kind && between.is_some_and(|between| joins(&passage[last.at.clone()], between))
+            };
+            match all.last_mut().filter(goes_on) {
+                Some(last) => (last.at.end, last.score) = (at.end, last.score.max(score)),
+                None if kind <= Kind::Person && self.is_cased && !words::may_be_name(passage, at) => {}
+                None => all.push(Found { kind, at: at.clone(), score }),
+            }
+        }
+        all.retain(|one| one.kind > Kind::Person || !words::is_common(passage, &one.at, one.kind));
+        all
+    }
+}
+
+/// As many for each core, of about one size.
+fn batches(sequences: &[Vec<u32>]) -> Vec<Vec<&[u32]>> {
+    let tokens: usize = sequences.iter().map(Vec::len).sum();
+    let count = tokens.div_ceil(BATCH);
+    let count = if count > 1 { count.next_multiple_of(rayon::current_num_threads()) } else { 1 };
+    let (mut all, mut before) = (vec![Vec::new(); count], 0);
+    for sequence in sequences {
+        all[(before + sequence.len() / 2) * count / tokens].push(sequence.as_slice());
+        before += sequence.len();
+    }
+    all.retain(|batch| !batch.is_empty());
+    all
+}
+
+/// Whether a name goes on over what stands behind it.
+fn joins(name: &str, between: &str) -> bool {
+    let is_initial = name.chars().next_back().is_some_and(char::is_uppercase);
+    matches!(between, "" | " " | "\u{a0}" | "\n" | "\r\n" | "-" | "'" | "’")
+        || is_initial && matches!(between, "." | ". ")
+}

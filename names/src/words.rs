@@ -1,0 +1,112 @@
+//! Which words of a passage the model is given. Its time grows with their tokens, and one that knows capitals finds next to nothing without them:
+//! it reads what may be a name, and the words around that.
+
+use crate::found::Kind;
+use std::collections::HashSet;
+use std::ops::Range;
+use std::sync::LazyLock;
+use tokenizers::Encoding;
+
+/// So many words and signs are read on each side of what may be a name.
+const AROUND: usize = 4;
+/// Tokens of what may be a name, and of other words: numbers and foreign words have many, which say little.
+const TOKENS_MAX: [usize; 2] = [4, 2];
+
+/// Greetings, titles and small words with which sentences begin, in small letters. A model of English news takes foreign ones for people.
+static NO_NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| include_str!("no_names.txt").split_whitespace().collect());
+
+/// A word, or a sign.
+pub(crate) struct Word {
+    /// Units: bytes.
+    pub(crate) at: Range<usize>,
+    pub(crate) tokens: Vec<u32>,
+}
+
+/// The words of a passage.
+pub(crate) fn of(tokens: &Encoding) -> Vec<Word> {
+    let (mut all, mut last) = (Vec::<Word>::new(), None);
+    for ((number, &(begin, end)), &token) in
+        tokens.get_word_ids().iter().zip(tokens.get_offsets()).zip(tokens.get_ids())
+    {
+        match all.last_mut().filter(|_| last == *number) {
+            Some(word) => {
+                word.at.end = end;
+                word.tokens.push(token);
+            }
+            None => all.push(Word { at: begin..end, tokens: vec![token] }),
+        }
+        last = *number;
+    }
+    all
+}
+
+/// Those that may be a name, and those around them. A word for which the model has only the token `unknown` tells it nothing.
+pub(crate) fn around_capitals(passage: &str, all: Vec<Word>, unknown: u32) -> Vec<Word> {
+    let may: Vec<bool> = all.iter().map(|word| word.tokens != [unknown] && may_be_name(passage, &word.at)).collect();
+    let kept = all.into_iter().enumerate().filter_map(|(at, mut word)| {
+        word.tokens.truncate(TOKENS_MAX[usize::from(!may[at])]);
+        may[at.saturating_sub(AROUND)..may.len().min(at + AROUND + 1)].contains(&true).then_some(word)
+    });
+    kept.collect()
+}
+
+/// Letters of scripts that have no capitals count as such.
+pub(crate) fn is_capital(letter: char) -> bool {
+    letter.is_alphabetic() && !letter.is_lowercase()
+}
+
+/// Whether a word is written as names begin, and not as a part of a program.
+pub(crate) fn may_be_name(passage: &str, at: &Range<usize>) -> bool {
+    let (before, word, behind) = (&passage[..at.start], &passage[at.clone()], &passage[at.end..]);
+    let has_member = behind.strip_prefix('.').is_some_and(|rest| rest.starts_with(char::is_lowercase));
+    // `McKay` and `DeWitt` have their second capital early.
+    let has_hump =
+        word.chars().skip(3).zip(word.chars().skip(4)).any(|(one, next)| one.is_lowercase() && next.is_uppercase());
+    let is_code = before.ends_with(['_', '@', '$', '\\'])
+        || before.ends_with("::")
+        || behind.starts_with(['_', '(', '@', '='])
+        || behind.starts_with("::")
+        || has_member
+        || has_hump;
+    word.starts_with(is_capital)
+        && !is_code
+        && !word.contains(char::is_numeric)
+        && !NO_NAMES.contains(&*word.to_lowercase())
+}
+
+/// Whether a finding of one word is rather none: a letter, an abbreviation, the label of a field, a noun behind its article.
+pub(crate) fn is_common(passage: &str, at: &Range<usize>, kind: Kind) -> bool {
+    const ARTICLES: [&str; 16] = [
+        "die", "das", "dem", "des", "ein", "eine", "einen", "einem", "einer", "ihr", "ihre", "ihren", "ihrer", "meine",
+        "zum", "zur",
+    ];
+    let (word, letters) = (&passage[at.clone()], passage[at.clone()].chars().count());
+    let before = passage[..at.start].strip_suffix(' ').and_then(|before| before.rsplit(' ').next()).unwrap_or_default();
+    let is_short = letters <= 5 && word.chars().all(char::is_uppercase);
+    let is_label = passage[at.end..].trim_start().starts_with(':');
+    let is_noun = ARTICLES.contains(&&*before.to_lowercase());
+    letters == 1 || !word.contains(' ') && (is_noun || kind == Kind::Location && (is_short || is_label))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_model_is_given_what_may_be_a_name_and_the_words_around_it() {
+        let read = |passage: &'static str| {
+            let at = |word: &str| word.as_ptr().addr() - passage.as_ptr().addr();
+            let all = passage.split(' ').map(|word| Word { at: at(word)..at(word) + word.len(), tokens: vec![1] });
+            around_capitals(passage, all.collect(), 0)
+                .into_iter()
+                .map(|word| &passage[word.at])
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        assert_eq!(
+            read("Please be so kind as to tell McKay that it came in time"),
+            "kind as to tell McKay that it came in"
+        );
+        assert_eq!(read("Sehr gut : UserService in X509"), "");
+    }
+}
