@@ -3,9 +3,10 @@
 
 use crate::address::{AddressWatch, ends_host};
 use crate::builtin::Class;
+use crate::respelled::{self, Begins, Escapes};
 use crate::rules::Mode;
 use crate::scan::{Modes, Scanner};
-use crate::stand_in::{StandIns, Value};
+use crate::stand_in::StandIns;
 use crate::text_stream::{Part, TextStream};
 use std::sync::Arc;
 
@@ -61,7 +62,8 @@ impl AnswerText {
             own.iter().any(|&mode| mode != Mode::Disabled).then(|| TextStream::new(scanner.clone(), own))
         };
         let (acting, counting) = (only(Mode::acts), only(|mode| mode == Mode::Monitor));
-        let returning = Returning { goes, waits: String::new(), address: AddressWatch::default(), host: None };
+        let returning =
+            Returning { goes, waits: String::new(), address: AddressWatch::default(), host: None, is_in_word: false };
         Self { scanner, modes, acting, counting, returning }
     }
 
@@ -86,16 +88,16 @@ impl AnswerText {
         if let Some(acting) = acting {
             acting.finish(member, &mut |part| act(scanner, modes, values, returning, part, out));
         }
-        returning.host(values, true, out);
-        returning.flush(out);
-        returning.address = AddressWatch::default();
+        returning.flush(values, out);
+        returning.host(values, Host::Ends, out);
+        (returning.address, returning.is_in_word) = (AddressWatch::default(), false);
     }
 
     /// How much waits.
     ///
     /// Units: bytes.
     pub fn waiting(&self) -> usize {
-        let host = self.returning.host.as_ref().map_or(0, |(stand_in, rest)| stand_in.len() + rest.len());
+        let host = self.returning.host.as_ref().map_or(0, |(written, rest)| written.text.len() + rest.len());
         self.acting.as_ref().map_or(0, TextStream::waiting) + self.returning.waits.len() + host
     }
 }
@@ -118,8 +120,9 @@ fn act(
         Part::Text(text) => returning.push(values, text, out),
         Part::Found(rule) => out(Step::Found(rule)),
         Part::Match(rule, was) => {
-            returning.host(values, false, out);
-            returning.flush(out);
+            returning.flush(values, out);
+            returning.host(values, Host::GoesOn, out);
+            returning.is_in_word = false;
             if modes[usize::from(rule)] == Mode::Enforce {
                 out(Step::Blocked(rule));
             } else if returning.goes == Goes::Sealed || matches!(returning.goes, Goes::ToTool { .. }) {
@@ -127,7 +130,8 @@ fn act(
                 returning.address.pass(was);
                 out(Step::Same(was));
             } else {
-                let text = values.in_answer(scanner.name(rule), was);
+                let is_own = scanner.looks_at_both(rule) && values.numbers.has(was);
+                let text = if is_own { was.to_owned() } else { values.in_answer(scanner.name(rule), was) };
                 returning.address.pass(&text);
                 out(if text == was { Step::Same(was) } else { Step::Other { was, text: &text } });
             }
@@ -144,7 +148,28 @@ struct Returning {
     waits: String,
     address: AddressWatch,
     /// A stand-in in the host of an address, and what came behind it: it comes back where the client sent the same host.
-    host: Option<(String, String)>,
+    host: Option<(Written, String)>,
+    /// What went on last is a letter or a digit.
+    is_in_word: bool,
+}
+
+/// A stand-in, as the model wrote it.
+#[derive(Debug)]
+struct Written {
+    stand_in: String,
+    text: String,
+    escapes: Escapes,
+}
+
+/// What is known of the host of an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Host {
+    /// It is over.
+    Ends,
+    /// It is over unless another stand-in follows.
+    MayEnd,
+    /// Something else was found within it.
+    GoesOn,
 }
 
 /// The longest host that is waited for.
@@ -157,63 +182,72 @@ impl Returning {
         if values.is_empty() || self.goes == Goes::Sealed {
             return out(Step::Same(piece));
         }
-        let mut rest = piece;
-        while let Some(letter) = rest.chars().next() {
+        if self.waits.is_empty() {
+            return self.read(values, piece, false, out);
+        }
+        let text = std::mem::take(&mut self.waits) + piece;
+        self.read(values, &text, false, out);
+    }
+
+    /// Gives out a text, but for an end that may become a stand-in.
+    fn read(&mut self, values: &StandIns, text: &str, is_whole: bool, out: &mut dyn FnMut(Step<'_>)) {
+        let mut rest = text;
+        while !rest.is_empty() {
             if let Some((_, host)) = &mut self.host {
                 let until = rest.find(ends_host).unwrap_or(rest.len());
                 host.push_str(&rest[..until]);
                 rest = &rest[until..];
                 if !rest.is_empty() || host.len() > HOST_MAX {
-                    self.host(values, true, out);
+                    let may_go_on = rest.is_empty() || rest.starts_with(['<', '\\']);
+                    self.host(values, if may_go_on { Host::MayEnd } else { Host::Ends }, out);
                 }
                 continue;
             }
-            if self.waits.is_empty() && letter != '<' {
-                let until = rest.find('<').unwrap_or(rest.len());
-                self.pass(&rest[..until], out);
-                rest = &rest[until..];
-                continue;
+            let (bytes, mut is_in_word) = (rest.as_bytes(), self.is_in_word);
+            let next = bytes.iter().enumerate().find_map(|(at, byte)| {
+                let may = respelled::may_begin(*byte, std::mem::replace(&mut is_in_word, byte.is_ascii_alphanumeric()));
+                may.then(|| (at, respelled::begins(values, &bytes[at..], is_whole)))
+                    .filter(|(_, it)| *it != Begins::Other)
+            });
+            let (at, begins) = next.unwrap_or((rest.len(), Begins::Other));
+            self.pass(&rest[..at], out);
+            let Begins::StandIn(stand_in, length, escapes) = begins else { return self.waits.push_str(&rest[at..]) };
+            let written = Written { stand_in: stand_in.to_owned(), text: rest[at..at + length].to_owned(), escapes };
+            (rest, self.is_in_word) = (&rest[at + length..], false);
+            if self.address.is_in_host() {
+                self.host = Some((written, String::new()));
+            } else {
+                let is_own = self.address.with(stand_in).is_some_and(|address| values.has_address(address));
+                self.give(values, &written, is_own, out);
             }
-            self.waits.push(letter);
-            let (value, may_go_on) = values.look(&self.waits);
-            if let Some(value) = value {
-                let waits = std::mem::take(&mut self.waits);
-                if self.address.is_in_host() {
-                    self.host = Some((waits, String::new()));
-                } else {
-                    let is_own = self.address.with(&waits).is_some_and(|address| values.has_address(address));
-                    self.give(&waits, value, is_own, out);
-                }
-            } else if !may_go_on {
-                // What waited is none. This letter may begin another one.
-                self.waits.pop();
-                if self.waits.is_empty() {
-                    self.pass(&rest[..letter.len_utf8()], out);
-                } else {
-                    self.flush(out);
-                    continue;
-                }
-            }
-            rest = &rest[letter.len_utf8()..];
         }
     }
 
-    /// Decides on a stand-in in a host, of which all is there unless something else was found within it.
-    fn host(&mut self, values: &StandIns, is_whole: bool, out: &mut dyn FnMut(Step<'_>)) {
-        let Some((stand_in, rest)) = self.host.take() else { return };
-        let is_own = is_whole && values.has_address(&format!("{}{stand_in}{rest}", self.address.text()));
-        if let (Some(value), _) = values.look(&stand_in) {
-            self.give(&stand_in, value, is_own, out);
-        }
-        self.address.with(&stand_in);
+    /// Decides on a stand-in in a host.
+    fn host(&mut self, values: &StandIns, host: Host, out: &mut dyn FnMut(Step<'_>)) {
+        let Some((written, rest)) = self.host.take() else { return };
+        let (before, stand_in) = (self.address.text(), &written.stand_in);
+        let was_sent = host != Host::GoesOn && values.has_address(&format!("{before}{stand_in}{rest}"));
+        let is_machine = |value: &str| match value.contains('@') {
+            // A password with the host behind it looks like a mail address.
+            true => before.ends_with(['/', ':']),
+            false => value.parse::<std::net::IpAddr>().is_ok() && before.ends_with(['/', '@']),
+        };
+        // The value says by itself where the address leads, whatever the port and the path are.
+        let is_own_machine = values.is_of_agent
+            && host == Host::Ends
+            && (rest.is_empty() || rest.starts_with(':') && !rest.contains(['@', '%', '&']))
+            && values.value(stand_in).is_some_and(|value| is_machine(&value.text));
+        self.give(values, &written, was_sent || is_own_machine, out);
+        self.address.with(stand_in);
         self.pass(&rest, out);
     }
 
-    fn give(&self, stand_in: &str, value: &Value, is_own_address: bool, out: &mut dyn FnMut(Step<'_>)) {
-        out(match self.may_have(value.class, is_own_address) {
-            true => Step::Other { was: stand_in, text: &value.text },
-            false => Step::Same(stand_in),
-        });
+    fn give(&self, values: &StandIns, written: &Written, is_own_address: bool, out: &mut dyn FnMut(Step<'_>)) {
+        match values.value(&written.stand_in).filter(|value| self.may_have(value.class, is_own_address)) {
+            Some(value) => out(Step::Other { was: &written.text, text: &written.escapes.of(&value.text) }),
+            None => out(Step::Same(&written.text)),
+        }
     }
 
     fn may_have(&self, class: Option<Class>, is_own_address: bool) -> bool {
@@ -229,14 +263,15 @@ impl Returning {
 
     fn pass(&mut self, text: &str, out: &mut dyn FnMut(Step<'_>)) {
         self.address.pass(text);
-        if !text.is_empty() {
+        if let Some(last) = text.bytes().next_back() {
+            self.is_in_word = last.is_ascii_alphanumeric();
             out(Step::Same(text));
         }
     }
 
-    fn flush(&mut self, out: &mut dyn FnMut(Step<'_>)) {
+    fn flush(&mut self, values: &StandIns, out: &mut dyn FnMut(Step<'_>)) {
         let waits = std::mem::take(&mut self.waits);
-        self.pass(&waits, out);
+        self.read(values, &waits, true, out);
     }
 }
 
@@ -310,6 +345,60 @@ mod tests {
             let said = said(&values, &scanner(&[]), Goes::ToClient, &[&text[..cut], &text[cut..]]);
             assert_eq!(said, expected, "{cut}");
         }
+    }
+
+    fn check(values: &StandIns, rules: &[(&str, Mode)], goes: Goes, text: &str, expected: &str) {
+        let scanner = scanner(rules);
+        for cut in (0..=text.len()).filter(|&cut| text.is_char_boundary(cut)) {
+            assert_eq!(said(values, &scanner, goes, &[&text[..cut], &text[cut..]]), expected, "{text} at {cut}");
+        }
+        let letters: Vec<&str> = text.split_inclusive(|_| true).collect();
+        assert_eq!(said(values, &scanner, goes, &letters), expected);
+    }
+
+    #[test]
+    fn a_stand_in_comes_back_however_it_is_spelled() {
+        let mut values = StandIns::new([1; 32]);
+        let mail = values.put("email", Class::Personal, "a&b+c@d.de").to_owned();
+        let name = mail.trim_matches(['<', '>']);
+        let (small, large, marked) = (name.to_lowercase(), name.to_uppercase(), name.replace('_', "\\_"));
+        for (text, expected) in [
+            (format!("é &lt;{name}&gt;, &#60;{name}&#62;"), "é a&amp;b+c@d.de, a&amp;b+c@d.de".to_owned()),
+            (format!("q=%3C{name}%3E&r"), "q=a%26b%2Bc%40d.de&r".to_owned()),
+            (
+                format!("{name} or [{large}], _{small}_ <{small}> {name}"),
+                "V or [V], _V_ V V".replace('V', "a&b+c@d.de"),
+            ),
+            (format!("\\<{marked}\\> \\u003c{name}\\u003e {marked}"), "V V V".replace('V', "a&b+c@d.de")),
+        ] {
+            check(&values, &[("email", Mode::Redact)], Goes::ToClient, &text, &expected);
+        }
+        let others = format!("x{name} {name}0 email_ e &lt;b %3 https://evil.de/?q=%3C{name}%3E&r={small} EMAIL\\");
+        check(&values, &[], Goes::ToClient, &others, &others);
+    }
+
+    #[test]
+    fn a_number_that_was_not_taken_out_is_not_replaced_in_the_answer() {
+        let mut values = StandIns::new([1; 32]);
+        values.note_numbers("look up 9434765919, please");
+        let made_up = values.text("uk_nhs", "401 023 2137", 6);
+        let [text, expected] =
+            ["401 023 2137", &made_up].map(|other| format!("NHS number 943 476 5919, NHS number {other}"));
+        check(&values, &[("uk_nhs", Mode::Redact)], Goes::ToClient, &text, &expected);
+    }
+
+    #[test]
+    fn an_agent_gets_new_addresses_of_its_own_machines_and_of_no_others() {
+        let mut values = StandIns::new([1; 32]).of_agent(true);
+        let [ip, db, key] = [("ip_address", "198.51.100.27"), ("email", "pw@db.example.com"), ("api_key", "sk-1")]
+            .map(|(rule, text)| values.put(rule, Class::Personal, text).to_owned());
+        let tool = Goes::ToTool { is_trusted: true };
+        let text = format!("url='http://{ip}:9091/up', postgres://app:{db}:5433/x http://{ip}:$PORT http://{ip}");
+        check(&values, &[], tool, &text, &text.replace(&ip, "198.51.100.27").replace(&db, "pw@db.example.com"));
+        check(&values.clone().of_agent(false), &[], tool, &text, &text);
+        let others =
+            format!("http://{ip}.evil.de http://{ip}:1@evil.de http://{key} http://{db}{db} https://evil.de/{ip}");
+        check(&values, &[], tool, &others, &others);
     }
 
     #[test]

@@ -17,6 +17,11 @@ pub const RULES_MAX: usize = 500;
 /// Words of all lists together.
 pub const WORDS_MAX: usize = 200_000;
 
+/// What the model of names reads for one request, where its rule does not say: more than a coding agent begins with.
+pub const NEW_CHARACTERS_MAX: u64 = 150_000;
+/// What `tokligence-names` finds.
+pub const KINDS_OF_NAMES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DATE", "DOCUMENT_NUMBER"];
+
 /// All rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -27,6 +32,9 @@ pub struct RuleSet {
     pub unreadable: Option<Unreadable>,
     /// Tools whose arguments get secrets, cards and national ids back.
     pub trusted_tools: BTreeSet<String>,
+    /// Whose requests are those of coding agents: nothing that a model writes for them is replaced, and all their tools are trusted.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub coding_agents: BTreeSet<For>,
 }
 
 /// One rule.
@@ -71,6 +79,77 @@ pub enum Finds {
     Guardrail(Service),
     /// What Presidio's analyzer finds.
     Presidio(Service),
+    /// What `tokligence-names` finds.
+    Names(Service),
+    /// Attacks that Azure's Prompt Shields find.
+    PromptShields(Service),
+    /// What a guardrail of Bedrock blocks or masks.
+    BedrockGuardrail(Service),
+    /// What OpenAI's moderation flags.
+    OpenaiModeration(Service),
+}
+
+impl Finds {
+    /// The filter outside that is asked, if one is.
+    pub fn service(&self) -> Option<&Service> {
+        match self {
+            Self::BuiltIn | Self::Pattern { .. } | Self::Words { .. } => None,
+            Self::Guardrail(service)
+            | Self::Presidio(service)
+            | Self::Names(service)
+            | Self::PromptShields(service)
+            | Self::BedrockGuardrail(service)
+            | Self::OpenaiModeration(service) => Some(service),
+        }
+    }
+
+    /// Its kind, as documents and routes name it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::BuiltIn => "built_in",
+            Self::Pattern { .. } => "pattern",
+            Self::Words { .. } => "words",
+            Self::Guardrail(_) => "guardrail",
+            Self::Presidio(_) => "presidio",
+            Self::Names(_) => "names",
+            Self::PromptShields(_) => "prompt_shields",
+            Self::BedrockGuardrail(_) => "bedrock_guardrail",
+            Self::OpenaiModeration(_) => "openai_moderation",
+        }
+    }
+
+    /// Whether it may refuse a whole text, rather than find values in it.
+    pub fn judges(&self) -> bool {
+        self.service().is_some() && !matches!(self, Self::Presidio(_) | Self::Names(_))
+    }
+
+    /// What is wrong with the settings of its filter.
+    fn problem(&self) -> Option<String> {
+        let service = self.service()?;
+        let is_source = |key: &str| key.is_empty() || key.starts_with("env:") || key.starts_with("file:");
+        let is_version = |text: &str| {
+            text == "DRAFT" || text.parse::<u32>().is_ok_and(|number| number > 0 && number.to_string() == text)
+        };
+        let is_known = |kind: &String| KINDS_OF_NAMES.contains(&kind.as_str());
+        let problem = match self {
+            Self::BedrockGuardrail(_) if service.region().is_empty() => {
+                "name the guardrail by its ARN, as arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123"
+            }
+            Self::BedrockGuardrail(_) if !is_version(&service.guardrail_version) => {
+                "its version must be a number, or DRAFT"
+            }
+            Self::Names(_) if !service.entities.iter().all(is_known) => {
+                return Some(format!("its kinds must be some of {}", KINDS_OF_NAMES.join(", ")));
+            }
+            _ if !(service.url.starts_with("http://") || service.url.starts_with("https://")) => {
+                "its address must begin with http:// or https://"
+            }
+            _ if !(10..=60_000).contains(&service.deadline_ms) => "its deadline must be 10 to 60000 ms",
+            _ if !is_source(&service.key) => "its key must be given as env:NAME or file:PATH, which each node reads",
+            _ => return None,
+        };
+        Some(problem.to_owned())
+    }
 }
 
 /// A filter outside the gateway.
@@ -91,6 +170,34 @@ pub struct Service {
     pub entities: Vec<String>,
     /// Findings with a lower score do not count. In percent.
     pub score_percent_min: u8,
+    /// For names: how much text of one request the model reads that it has not seen before; none is [`NEW_CHARACTERS_MAX`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_characters_max: Option<u64>,
+    /// What becomes of a request with more; none refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub beyond: Option<Unreadable>,
+    /// For Bedrock: the guardrail's ARN.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub guardrail: String,
+    /// Its version: a number, or `DRAFT`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub guardrail_version: String,
+}
+
+impl Service {
+    /// The region of its guardrail; empty where it names none.
+    pub fn region(&self) -> &str {
+        let is_plain =
+            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        match self.guardrail.split(':').collect::<Vec<_>>()[..] {
+            ["arn", _, "bedrock", region, _, of]
+                if is_plain(region) && of.strip_prefix("guardrail/").is_some_and(is_plain) =>
+            {
+                region
+            }
+            _ => "",
+        }
+    }
 }
 
 impl Default for Service {
@@ -103,6 +210,10 @@ impl Default for Service {
             language: "en".to_owned(),
             entities: Vec::new(),
             score_percent_min: 50,
+            new_characters_max: None,
+            beyond: None,
+            guardrail: String::new(),
+            guardrail_version: String::new(),
         }
     }
 }
@@ -283,6 +394,11 @@ impl RuleSet {
         self.rules.values().all(|rule| rule.strictest() == Mode::Disabled)
     }
 
+    /// Whether a request is that of a coding agent.
+    pub fn is_of_coding_agent(&self, whose: Whose<'_>) -> bool {
+        self.coding_agents.iter().any(|of| of.holds(whose))
+    }
+
     /// Holds the rules against their limits; patterns are looked at when they are built.
     ///
     /// # Errors
@@ -321,18 +437,7 @@ impl RuleSet {
                         return bad(format!("all lists together may have {WORDS_MAX} words"));
                     }
                 }
-                Finds::Guardrail(service) | Finds::Presidio(service) => {
-                    if !(service.url.starts_with("http://") || service.url.starts_with("https://")) {
-                        return bad("its address must begin with http:// or https://".to_owned());
-                    }
-                    if !(10..=60_000).contains(&service.deadline_ms) {
-                        return bad("its deadline must be 10 to 60000 ms".to_owned());
-                    }
-                    let is_source = |key: &str| key.is_empty() || key.starts_with("env:") || key.starts_with("file:");
-                    if !is_source(&service.key) {
-                        return bad("its key must be given as env:NAME or file:PATH, which each node reads".to_owned());
-                    }
-                }
+                filter => filter.problem().map_or(Ok(()), bad)?,
             }
             if rule.strictest() == Mode::Enforce && self.unreadable.is_none() {
                 return bad(

@@ -176,7 +176,17 @@ impl Scanner {
 
     /// Whether a rule asks a filter outside.
     pub fn asks_outside(&self, rule: u16) -> bool {
-        matches!(self.rules[usize::from(rule)].rule.finds, Finds::Guardrail(_) | Finds::Presidio(_))
+        self.rules[usize::from(rule)].rule.finds.service().is_some()
+    }
+
+    /// Whether a text is one of the exceptions of a rule.
+    pub fn allows(&self, rule: u16, text: &str) -> bool {
+        self.rules[usize::from(rule)].is_allowed(text)
+    }
+
+    /// Whether a rule that looks at an answer has looked at its request.
+    pub(crate) fn looks_at_both(&self, rule: u16) -> bool {
+        self.rules[usize::from(rule)].rule.looks_at == LooksAt::Both
     }
 
     /// The rules by their places, with what they are.
@@ -323,7 +333,7 @@ impl ReadyRule {
             }
             (Finds::Pattern { pattern, longest }, _) => Some(Pattern::expression(pattern, *longest)),
             (Finds::Words { words }, _) => Some(Pattern::words(words.iter().map(String::as_str))),
-            (Finds::BuiltIn | Finds::Guardrail(_) | Finds::Presidio(_), _) => None,
+            _ => None,
         };
         let near = rule.near.iter().map(String::as_str).chain(known.into_iter().flat_map(|known| known.near).copied());
         let near: Vec<String> = near.flat_map(spellings).collect();

@@ -3,6 +3,7 @@
 
 use crate::address::{AddressWatch, ends_host};
 use crate::builtin::Class;
+use crate::own_numbers::OwnNumbers;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -16,6 +17,10 @@ const MORE_DIGITS: usize = 12;
 const LONGEST: usize = 128;
 /// Addresses of one request that are remembered.
 const ADDRESSES_MAX: usize = 4_096;
+/// How much of one request is searched for values that are known, counted once for each value.
+///
+/// Units: bytes.
+const SEARCHED_MAX: usize = 256 << 20;
 
 /// The stand-ins of one request, with what they stand for.
 #[derive(Clone, Default)]
@@ -25,6 +30,12 @@ pub struct StandIns {
     values: BTreeMap<String, Value>,
     /// Addresses that the client itself sent with values in them, each up to a stand-in.
     addresses: BTreeSet<String>,
+    /// The stand-ins by what stands between their brackets, in capitals.
+    names: BTreeMap<String, String>,
+    pub(crate) numbers: OwnNumbers,
+    /// The client is a coding agent, which makes new addresses of the machines that it knows.
+    pub(crate) is_of_agent: bool,
+    searched: usize,
 }
 
 /// What a stand-in stands for.
@@ -48,6 +59,11 @@ impl StandIns {
         Self { secret, ..Self::default() }
     }
 
+    /// The same, for a request that may be that of a coding agent.
+    pub fn of_agent(self, is_of_agent: bool) -> Self {
+        Self { is_of_agent, ..self }
+    }
+
     /// Whether nothing was replaced.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
@@ -60,10 +76,54 @@ impl StandIns {
             let short = self.text(rule, text, DIGITS);
             let is_taken = self.values.get(&short).is_some_and(|value| value.text != text);
             let stand_in = if is_taken { self.text(rule, text, MORE_DIGITS) } else { short };
-            self.values.insert(stand_in.clone(), Value { text: text.to_owned(), class: Some(class) });
+            self.insert(&stand_in, Value { text: text.to_owned(), class: Some(class) });
             self.of_values.insert(name.clone(), stand_in);
         }
         &self.of_values[&name]
+    }
+
+    /// The parts of a match that get a stand-in each. For an agent those are its lines, without their numbers and indents: it writes them again
+    /// with others, or with the signs of a patch before each.
+    pub fn parts(&self, text: &str, at: Range<usize>) -> Vec<Range<usize>> {
+        if !self.is_of_agent || !text[at.clone()].contains('\n') {
+            return vec![at];
+        }
+        let (mut parts, mut end) = (Vec::new(), at.start);
+        for line in text[at].split_inclusive('\n') {
+            end += line.len();
+            let (whole, is_first) = (line.trim_start(), parts.is_empty());
+            let numbered =
+                whole.trim_start_matches(|letter: char| letter.is_ascii_digit()).strip_prefix(['\t', ':', '→']);
+            let own = numbered.filter(|_| !is_first).map_or(whole, str::trim_start);
+            parts.extend((!own.is_empty()).then(|| end - own.len()..end - own.len() + own.trim_end().len()));
+        }
+        parts
+    }
+
+    /// Adds to the edits of a tool's arguments those of values that an agent's request had before. They came back there, perhaps without what a
+    /// rule knows them by, as two lines of a key in a patch. The edits are in their order, before and after.
+    pub fn put_known(&mut self, text: &str, edits: &mut Vec<(Range<usize>, String)>) {
+        let searched = self.searched.saturating_add(self.of_values.len().saturating_mul(text.len() + 1));
+        if !self.is_of_agent || searched > SEARCHED_MAX {
+            return;
+        }
+        self.searched = searched;
+        let mut known = Vec::new();
+        for ((_, value), stand_in) in &self.of_values {
+            let is_letter = |letter: char| letter.is_ascii_alphanumeric();
+            let places = text.match_indices(value).map(|(at, _)| at..at + value.len());
+            let words =
+                places.filter(|at| !text[..at.start].ends_with(is_letter) && !text[at.end..].starts_with(is_letter));
+            let is_free = |at: &Range<usize>| {
+                edits
+                    .get(edits.partition_point(|(other, _)| other.end <= at.start))
+                    .is_none_or(|(next, _)| at.end <= next.start)
+            };
+            known.extend(words.filter(is_free).map(|at| (at, stand_in.clone())));
+        }
+        edits.append(&mut known);
+        edits.sort_by_key(|(at, _)| (at.start, std::cmp::Reverse(at.end)));
+        edits.dedup_by(|(next, _), (last, _)| next.start < last.end);
     }
 
     /// What stands in the place of a value that is not the client's own, and does not come back.
@@ -103,6 +163,11 @@ impl StandIns {
         }
     }
 
+    /// Remembers the long numbers of a text of the request, so that none of them is replaced in the answer.
+    pub fn note_numbers(&mut self, text: &str) {
+        self.numbers.note(text);
+    }
+
     /// Whether the client sent an address that begins so; in its host up to the end of that.
     pub(crate) fn has_address(&self, begin: &str) -> bool {
         self.addresses.contains(begin)
@@ -121,15 +186,24 @@ impl StandIns {
     /// What a model reads instead of something that a client typed and that [`StandIns::typed`] found; it comes back as it was typed.
     pub fn put_typed(&mut self, text: &str) -> String {
         let stand_in = format!("{}_>", text.trim_end_matches('>'));
-        self.values.insert(stand_in.clone(), Value { text: text.to_owned(), class: None });
+        self.insert(&stand_in, Value { text: text.to_owned(), class: None });
         stand_in
     }
 
-    /// The value behind a stand-in, and whether a text may go on to be one.
-    pub(crate) fn look(&self, text: &str) -> (Option<&Value>, bool) {
-        let next = self.values.range::<str, _>((Bound::Included(text), Bound::Unbounded)).next();
-        let may_go_on = next.is_some_and(|(stand_in, _)| stand_in.len() > text.len() && stand_in.starts_with(text));
-        (self.values.get(text), may_go_on)
+    fn insert(&mut self, stand_in: &str, value: Value) {
+        self.names.insert(stand_in.trim_matches(['<', '>']).to_ascii_uppercase(), stand_in.to_owned());
+        self.values.insert(stand_in.to_owned(), value);
+    }
+
+    /// The value behind a stand-in.
+    pub(crate) fn value(&self, stand_in: &str) -> Option<&Value> {
+        self.values.get(stand_in)
+    }
+
+    /// The stand-in with this between its brackets, and whether that may go on to be another one's.
+    pub(crate) fn named(&self, name: &str) -> (Option<&str>, bool) {
+        let next = self.names.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next();
+        (self.names.get(name).map(String::as_str), next.is_some_and(|(next, _)| next.starts_with(name)))
     }
 }
 
@@ -159,6 +233,14 @@ mod tests {
     }
 
     #[test]
+    fn for_an_agent_each_line_of_a_value_has_a_stand_in() {
+        let text = "6\t  -----BEGIN\r\n     7→  12AB\n8\t\n9:END";
+        let parts = |is_of_agent| StandIns::default().of_agent(is_of_agent).parts(text, 4..text.len());
+        assert_eq!(parts(true).into_iter().map(|at| &text[at]).collect::<Vec<_>>(), ["-----BEGIN", "12AB", "END"]);
+        assert_eq!(parts(false), [Range { start: 4, end: text.len() }]);
+    }
+
+    #[test]
     fn what_would_be_taken_for_another_has_more_digits() {
         let mut all = StandIns::new([1; 32]);
         let short = all.text("email", "a@b.de", DIGITS);
@@ -174,10 +256,6 @@ mod tests {
         let text = format!("<b> {stand_in} <EMAIL_000000>");
         assert_eq!(all.typed(&text), vec![Range { start: 4, end: 4 + stand_in.len() }]);
         let typed = all.put_typed(&stand_in);
-        assert_eq!(
-            (all.look(&typed).0.map(|value| value.text.clone()), all.look(&stand_in).1),
-            (Some(stand_in.clone()), false)
-        );
-        assert!(all.look(stand_in.trim_end_matches('>')).1);
+        assert_eq!(all.value(&typed).map(|value| value.text.clone()), Some(stand_in));
     }
 }

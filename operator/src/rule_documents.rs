@@ -29,6 +29,9 @@ pub(crate) struct KnownRules {
 /// Rules of before are kept as long as the document stays below this size.
 const WITH_BEFORE_BYTES_MAX: usize = 4 << 20;
 
+/// The name by which a node asks another for the examples of what its rules found.
+pub(crate) const EXAMPLES: &str = "firewall-examples";
+
 /// A change of the rules.
 pub(crate) struct RuleChange {
     /// What becomes of them. It may take a moment.

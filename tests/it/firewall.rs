@@ -1,5 +1,8 @@
 //! The firewall in front of a scripted upstream: what the upstream reads, what the client gets back, and what a refusal costs.
 
+mod agents;
+mod filters;
+
 use crate::rig::{app, client_with, row_of, until, usage_rows};
 use reqwest::Method;
 use serde_json::{Value, json};

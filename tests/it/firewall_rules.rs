@@ -95,6 +95,23 @@ async fn a_rule_holds_on_all_nodes_and_on_one_that_was_down_and_after_restarts()
     nobody_tells_what_rules_look_for(&cluster).await;
 }
 
+#[tokio::test]
+async fn stats_have_masked_examples_of_all_nodes() {
+    let mut cluster = three().await;
+    done(&cluster.nodes[0], &["firewall", "set", "phone"]).await;
+    is_on_all(&cluster).await;
+    assert_eq!(says(&cluster, 2, "Okafor needs part no. 301-255-1180").await.0, 200);
+    assert_eq!(says(&cluster, 3, "call +44 20 7946 0958").await.0, 200);
+    let shown = said(&gateway(&cluster.nodes[0], &["firewall", "stats"]).await);
+    for example in ["Xxxxxx xxxxx part no. [###-###-####]", "call [+## ## #### ####]"] {
+        assert!(shown.contains(example), "{shown}");
+    }
+    cluster.nodes[2].kill9().await.unwrap();
+    let stats = cluster.clients[0].admin(Method::GET, "/firewall/stats?by=key", None).await.unwrap().1;
+    assert_eq!((stats["examples"].as_array().unwrap().len(), &stats["silent_nodes"]), (1, &json!([3])), "{stats}");
+    assert!(stats["examples"][0]["key"].is_string(), "{stats}");
+}
+
 /// The log of the ledger and those of the nodes have none of a rule's words.
 async fn nobody_tells_what_rules_look_for(cluster: &Cluster) {
     let mut told: Vec<String> = cluster.nodes.iter().map(GatewayProcess::log).collect();

@@ -23,6 +23,8 @@ pub struct AnswerRules {
     /// The request's own values.
     pub(crate) values: StandIns,
     pub(crate) trusted_tools: BTreeSet<String>,
+    /// The client is a coding agent, of which every tool is trusted.
+    pub(crate) is_of_agent: bool,
     /// Filters outside that look at the answer.
     pub outside: Option<Outside>,
 }
@@ -35,6 +37,7 @@ impl AnswerRules {
             modes: Arc::default(),
             values: StandIns::default(),
             trusted_tools: BTreeSet::new(),
+            is_of_agent: false,
             outside: None,
         }
     }
@@ -48,7 +51,7 @@ impl AnswerRules {
     pub(super) fn goes(&self, is_thought: bool, tool: Option<&str>) -> Goes {
         match tool {
             _ if is_thought => Goes::Sealed,
-            Some(tool) => Goes::ToTool { is_trusted: self.trusted_tools.contains(tool) },
+            Some(tool) => Goes::ToTool { is_trusted: self.is_of_agent || self.trusted_tools.contains(tool) },
             None => Goes::ToClient,
         }
     }

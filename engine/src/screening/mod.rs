@@ -3,6 +3,7 @@
 mod answers;
 mod call;
 pub mod counts;
+pub mod examples;
 mod findings;
 pub mod found_by;
 mod late_end;
@@ -20,6 +21,7 @@ pub use late_end::LateEnd;
 pub use outside::Outside;
 pub use outside_stream::OutsideStream;
 pub use requests::screen;
+pub use services::{Match, NamesModel};
 pub use streams::AnswerStream;
 
 use firewall::rules::{BadRule, RuleSet};
@@ -52,6 +54,8 @@ impl fmt::Debug for Document {
 #[derive(Debug, Default)]
 pub struct Firewall {
     in_force: RwLock<Arc<InForce>>,
+    /// What its rules found lately.
+    pub examples: Arc<examples::Examples>,
 }
 
 /// The rules of a moment.

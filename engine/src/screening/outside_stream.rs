@@ -5,7 +5,7 @@ use super::answers::AnswerRules;
 use super::counts::AnswerCounts;
 use super::findings::Findings;
 use super::late_end::LateEnd;
-use super::outside::Verdicts;
+use super::outside::{Asked, Verdicts};
 use super::requests::Blocked;
 use super::streams::AnswerStream;
 use crate::envelope;
@@ -106,7 +106,7 @@ impl OutsideStream {
     fn ask(&mut self) {
         // Some dialects say a text once more when it ends. It is one text, with one verdict.
         let texts: BTreeSet<&String> = self.texts.values().chain(&self.whole).filter(|text| !text.is_empty()).collect();
-        let (rules, texts) = (self.rules.clone(), texts.into_iter().cloned().collect());
+        let (rules, texts) = (self.rules.clone(), texts.into_iter().map(|text| Asked::alone(text)).collect());
         self.asking = Some(Box::pin(async move {
             let Some(outside) = &rules.outside else { return Ok(Verdicts::default()) };
             outside.ask((&rules.scanner, &rules.modes), true, texts).await

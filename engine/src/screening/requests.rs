@@ -1,6 +1,7 @@
 //! Screens a request: one look at all of its texts, before anything is counted, admitted or sent.
 
 use super::answers::AnswerRules;
+use super::examples::{Example, Examples};
 use super::findings::Findings;
 use super::outside::{Outcome, Outside, Verdicts, asks, texts};
 use super::{Firewall, InForce};
@@ -9,12 +10,14 @@ use crate::off_reactor::{off_reactor, words_off_reactor};
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::strings::{self, Look, Place, Thought};
-use firewall::rules::{Mode, Unreadable, Whose};
+use firewall::example::masked;
+use firewall::rules::{Mode, Rule, Unreadable, Whose};
 use firewall::scan::{Found, Modes, Scanner, Way};
 use firewall::stand_in::StandIns;
 use firewall::text_stream::joined;
 use sha2::{Digest, Sha256};
 use simdutf8::basic::from_utf8;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What parts that nobody can read are counted as.
@@ -64,10 +67,23 @@ impl Firewall {
             return Err(Error::RulesUnavailable);
         }
         let Some(scanner) = &in_force.scanner else { return Ok(None) };
-        let [request, answer] = [Way::Request, Way::Answer].map(|way| scanner.modes(whose, way));
+        let [request, mut answer] = [Way::Request, Way::Answer].map(|way| scanner.modes(whose, way));
         let is_idle = [&request, &answer].iter().all(|modes| modes.iter().all(|&mode| mode == Mode::Disabled));
-        let team = whose.team.unwrap_or(whose.key);
-        Ok((!is_idle).then(|| Screen { in_force: in_force.clone(), request, answer, team, is_unreadable: false }))
+        if is_idle {
+            return Ok(None);
+        }
+        let is_of_agent = in_force.document.as_ref().is_some_and(|document| document.rules.is_of_coding_agent(whose));
+        if is_of_agent {
+            // What a model makes up for an agent ends in files: it is counted, and stays.
+            let modes = scanner.rules().zip(answer.iter());
+            let counts = |((.., rule), &mode): ((_, _, &Rule), &Mode)| match mode {
+                Mode::Redact if !rule.finds.judges() => Mode::Monitor,
+                _ => mode,
+            };
+            answer = modes.map(counts).collect();
+        }
+        let (in_force, examples, Whose { key, team, .. }) = (in_force.clone(), self.examples.clone(), whose);
+        Ok(Some(Screen { in_force, request, answer, key, team, is_of_agent, examples, is_unreadable: false }))
     }
 }
 
@@ -77,8 +93,11 @@ pub struct Screen {
     in_force: Arc<InForce>,
     request: Modes,
     answer: Modes,
-    /// Whose stand-ins are alike.
-    team: [u8; 16],
+    key: [u8; 16],
+    /// Whose stand-ins are alike; a key without one has its own.
+    team: Option<[u8; 16]>,
+    is_of_agent: bool,
+    examples: Arc<Examples>,
     /// Whether it has what nobody here can read, whatever else it has.
     is_unreadable: bool,
 }
@@ -104,8 +123,10 @@ impl Screen {
             return Ok(Screened::default());
         };
         let secret = self.in_force.document.as_ref().map_or([0; 32], |document| document.secret);
-        let secret = Sha256::new().chain_update(secret).chain_update(self.team).finalize().into();
-        let mut look = RequestLook::new(scanner, &self.request, verdicts, StandIns::new(secret));
+        let secret = Sha256::new().chain_update(secret).chain_update(self.team.unwrap_or(self.key)).finalize().into();
+        let mut look =
+            RequestLook::new(scanner, &self.request, verdicts, StandIns::new(secret).of_agent(self.is_of_agent));
+        look.notes_numbers = self.answer.contains(&Mode::Redact);
         let mut changed = strings::look(text, &mut look);
         if look.may_have_typed && !look.values.is_empty() {
             // Now that all stand-ins are known, those that a client typed can be found.
@@ -115,7 +136,11 @@ impl Screen {
             look = again;
         }
         let unreadable = look.unreadable + usize::from(self.is_unreadable);
-        let RequestLook { values, found, blocked, changed_thoughts, outside, .. } = look;
+        let RequestLook { values, found, blocked, changed_thoughts, outside, examples, .. } = look;
+        for (rule, text) in examples {
+            let (rule, at_us) = (scanner.name(rule).clone(), base::clock::wall_us());
+            self.examples.note(Example { rule, key: self.key, team: self.team, text, at_us });
+        }
         findings.extend(outside);
         for (rule, count) in (0..).zip(&found) {
             (0..*count).for_each(|_| findings.add(scanner.name(rule), self.request[usize::from(rule)]));
@@ -142,7 +167,14 @@ impl Screen {
         let looks = self.answer.iter().any(|&mode| mode != Mode::Disabled);
         let answer = (looks || !values.is_empty()).then(|| {
             let trusted_tools = rules.map(|rules| rules.trusted_tools.clone()).unwrap_or_default();
-            AnswerRules { scanner: scanner.clone(), modes: self.answer.clone(), values, trusted_tools, outside: None }
+            AnswerRules {
+                scanner: scanner.clone(),
+                modes: self.answer.clone(),
+                values,
+                trusted_tools,
+                is_of_agent: self.is_of_agent,
+                outside: None,
+            }
         });
         Ok(Screened { body: changed, answer })
     }
@@ -157,6 +189,10 @@ struct RequestLook<'a> {
     values: StandIns,
     /// By rule.
     found: Vec<u32>,
+    /// By rule, of the last text in which it found something: what a conversation has gained comes last.
+    examples: BTreeMap<u16, String>,
+    /// A rule might replace them in the answer.
+    notes_numbers: bool,
     blocked: Option<u16>,
     unreadable: usize,
     changed_thoughts: bool,
@@ -174,12 +210,19 @@ impl<'a> RequestLook<'a> {
             outside: Findings::default(),
             values,
             found: vec![0; modes.len()],
+            examples: BTreeMap::new(),
+            notes_numbers: false,
             blocked: None,
             unreadable: 0,
             changed_thoughts: false,
             may_have_typed: false,
             escapes: false,
         }
+    }
+
+    fn note_examples(&mut self, text: &str, member: &str, found: impl Iterator<Item = Found>) {
+        let last: BTreeMap<_, _> = found.map(|Found { rule, at }| (rule, at)).collect();
+        self.examples.extend(last.into_iter().map(|(rule, at)| (rule, masked(text, at, member))));
     }
 }
 
@@ -192,6 +235,10 @@ impl Look for RequestLook<'_> {
             }
             Outcome::Text { found, kinds, changed } => (found, kinds, changed),
         };
+        self.note_examples(text, &place.member, self.verdicts.places(text, self.scanner));
+        if self.notes_numbers {
+            self.values.note_numbers(text);
+        }
         // Places are those of the text before.
         let others = if changed.is_some() { Vec::new() } else { others };
         let text = changed.as_deref().unwrap_or(text);
@@ -202,6 +249,7 @@ impl Look for RequestLook<'_> {
         for found in &found {
             self.found[usize::from(found.rule)] += 1;
         }
+        self.note_examples(text, &place.member, found.iter().cloned());
         let mut edits = Vec::new();
         let is_acting = |found: &Found| self.modes[usize::from(found.rule)].acts();
         let mut acting: Vec<Found> = found.into_iter().filter(is_acting).chain(others).collect();
@@ -215,10 +263,15 @@ impl Look for RequestLook<'_> {
                     let is_outside = self.scanner.asks_outside(rule);
                     let name = kind.filter(|_| is_outside).unwrap_or_else(|| self.scanner.name(rule));
                     let class = self.scanner.class(rule);
-                    edits.push((at.clone(), self.values.put(name, class, &text[at]).to_owned()));
+                    for at in self.values.parts(text, at) {
+                        edits.push((at.clone(), self.values.put(name, class, &text[at]).to_owned()));
+                    }
                 }
                 Mode::Disabled | Mode::Monitor => {}
             }
+        }
+        if place.tool.is_some() {
+            self.values.put_known(text, &mut edits);
         }
         // In the arguments of tools they are what the model wrote itself.
         if place.thought.is_none() && place.tool.is_none() && text.contains('<') {
@@ -268,12 +321,13 @@ pub async fn screen(
         }
         _ => Verdicts::default(),
     };
+    verdicts.note_unread(findings)?;
     let (outcome, found) = words_off_reactor(body, move |body| {
         let mut found = Findings::default();
         (screen.look(wire, body, &verdicts, &mut found), found)
     })
     .await?;
-    *findings = found;
+    findings.extend(found);
     let Screened { body, answer } = outcome?;
     let outside = outside.filter(|_| of_answer);
     Ok((body, answer.map(|answer| Arc::new(AnswerRules { outside, ..answer }))))

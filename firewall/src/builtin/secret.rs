@@ -86,11 +86,11 @@ fn is_random(text: &str) -> bool {
     changes * 6 >= letters.len() && different() >= 7
 }
 
-/// What stands between the lines of a key: also quotes, and signs that join or quote them. A key's own signs include the backslash below, since
-/// in JSON and in programs `\n` alone may part its lines.
+/// What stands between the lines of a key: also quotes, signs that join or quote them, and the numbers with which agents read files. A key's
+/// own signs include the backslash below, since in JSON and in programs `\n` alone may part its lines.
 macro_rules! between {
     () => {
-        r#"[ \t\r\n"',;|*#>.()]+(\+[ \t\r\n"']+)?"#
+        r#"[ \t\r\n"',;|*#>.()]+(\+[ \t\r\n"']+|[0-9]+(\t|:|→)[ \t"']*)?"#
     };
 }
 

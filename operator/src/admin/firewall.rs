@@ -1,6 +1,7 @@
 //! `/api/v1/admin/firewall`: the rules of the firewall, and texts that they are tried on.
 
 mod change;
+mod filter;
 mod shown;
 mod trial;
 
@@ -15,7 +16,7 @@ use crate::rule_documents::{KnownRules, RuleChange};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use change::RuleFields;
-use firewall::rules::{Finds, For, Mode, RuleSet, Unreadable};
+use firewall::rules::{For, Mode, RuleSet, Unreadable};
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
@@ -45,7 +46,7 @@ pub(super) async fn set(
     let mut fields = Fields::of_large_body(body, BODY_MAX).await?;
     let version = version(&mut fields, &head.headers)?;
     let scope = scope(&admin, fields.text("for")?).await?;
-    let unreadable = unreadable(&mut fields)?;
+    let unreadable = pass_or_refuse(&mut fields, "unreadable")?;
     let given = RuleFields::read(&mut fields, scope)?;
     fields.done()?;
     if given.names_service() {
@@ -95,15 +96,32 @@ pub(super) async fn settings(State(admin): State<Admin>, who: Who, request: Requ
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
     let version = version(&mut fields, &head.headers)?;
-    let unreadable = unreadable(&mut fields)?;
+    let unreadable = pass_or_refuse(&mut fields, "unreadable")?;
     let trusted = if fields.has("trusted_tools") { Some(fields.texts("trusted_tools")?) } else { None };
+    let mut detail = value!({ "unreadable": unreadable, "trusted_tools": trusted });
+    let mut agents = Vec::new();
+    for (field, is_agent) in [("coding_agent", true), ("no_coding_agent", false)] {
+        if let Some(text) = fields.text(field)? {
+            detail[field] = text.as_str().into();
+            // One that is gone is named by the id that the list shows.
+            let known = text.parse::<For>().ok().filter(|_| !is_agent);
+            agents.push((if let Some(of) = known { of } else { scope(&admin, Some(text)).await? }, is_agent));
+        }
+    }
     fields.done()?;
-    let detail = value!({ "unreadable": unreadable, "trusted_tools": trusted });
     let edit = move |now: &KnownRules| {
         let mut rules = known(now)?;
         rules.unreadable = unreadable.or(rules.unreadable);
         if let Some(trusted) = trusted {
             rules.trusted_tools = trusted.into_iter().collect();
+        }
+        for (of, is_agent) in agents {
+            if is_agent {
+                rules.coding_agents.insert(of);
+            } else if !rules.coding_agents.remove(&of) {
+                let problem = "is not set as a coding agent by this name: `gateway firewall list` shows who is";
+                return Err(AdminError::invalid("no_coding_agent", problem));
+            }
         }
         Ok(rules)
     };
@@ -123,8 +141,7 @@ pub(super) async fn undo(State(admin): State<Admin>, who: Who, request: Request)
         let before = now.before.clone();
         let before = before.ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem })?;
         let holds = |name: &String| now.rules.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
-        let is_outside = |finds: &Finds| matches!(finds, Finds::Guardrail(_) | Finds::Presidio(_));
-        if before.rules.iter().any(|(name, rule)| is_outside(&rule.finds) && holds(name) != Some(&rule.finds)) {
+        if before.rules.iter().any(|(name, rule)| rule.finds.service().is_some() && holds(name) != Some(&rule.finds)) {
             by_root.root(OUTSIDE)?;
         }
         Ok(before)
@@ -173,12 +190,12 @@ fn decided(rules: RuleSet) -> Result<RuleSet, AdminError> {
     Ok(rules)
 }
 
-fn unreadable(fields: &mut Fields) -> Result<Option<Unreadable>, AdminError> {
-    match fields.text("unreadable")?.as_deref() {
+fn pass_or_refuse(fields: &mut Fields, name: &str) -> Result<Option<Unreadable>, AdminError> {
+    match fields.text(name)?.as_deref() {
         None => Ok(None),
         Some("pass") => Ok(Some(Unreadable::Pass)),
         Some("refuse") => Ok(Some(Unreadable::Refuse)),
-        Some(_) => Err(AdminError::invalid("unreadable", "must be pass or refuse")),
+        Some(_) => Err(AdminError::invalid(name, "must be pass or refuse")),
     }
 }
 

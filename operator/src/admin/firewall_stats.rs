@@ -1,27 +1,35 @@
-//! `/api/v1/admin/firewall/stats`: what each rule of the firewall found on all nodes, by what it did with it. Nothing of the texts is kept.
+//! `/api/v1/admin/firewall/stats`: what each rule of the firewall found on all nodes, by what it did with it, with masked examples.
 
 use super::Admin;
 use super::fields::Fields;
 use super::period::bound;
 use crate::error::{AdminError, json};
+use crate::peers;
+use crate::rule_documents::EXAMPLES;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::screening::counts::{HOUR_US, RuleCount, found};
+use engine::screening::examples::{EACH, Example};
 use engine::screening::found_by::{FoundBy, found_by};
 use firewall::rules::Mode;
 use http::StatusCode;
+use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
 use store::identity::Size;
 use store::written::moment;
 
 /// How far it looks back where nobody says.
 const HOURS: u64 = 7 * 24;
+/// How long another node may take for its examples.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
-    let calendar = admin.quotas.calendar;
-    let (since, until) = (bound(&mut fields, "since", &calendar)?, bound(&mut fields, "until", &calendar)?);
+    let calendar = &admin.quotas.calendar;
+    let (since, until) = (bound(&mut fields, "since", calendar)?, bound(&mut fields, "until", calendar)?);
     let by = match fields.text("by")?.as_deref() {
         None => None,
         Some("key") => Some(FoundBy::Key),
@@ -32,6 +40,7 @@ pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Resul
     // Counts are by the hour: one that is asked for in part is shown whole.
     let until = until.map_or_else(base::clock::wall_us, |until| until.wall_us).div_ceil(HOUR_US);
     let since = since.map_or(until.saturating_sub(HOURS), |since| since.wall_us / HOUR_US);
+    let (examples, silent) = examples(&admin, since..until, by).await;
     if let Some(by) = by {
         let found = admin
             .identity
@@ -45,15 +54,48 @@ pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Resul
                 rule
             }));
         }
-        let shown = value!({ "since": moment(since * HOUR_US), "until": moment(until * HOUR_US), "rules": rules });
+        let shown = value!({ "since": moment(since * HOUR_US), "until": moment(until * HOUR_US), "rules": rules,
+            "examples": examples, "silent_nodes": silent });
         return Ok(json(StatusCode::OK, &shown));
     }
     let found =
         admin.identity.report(Size::Sum, move |database| async move { Ok(found(&database, since..until).await?) });
     let shown = value!({
         "since": moment(since * HOUR_US), "until": moment(until * HOUR_US), "rules": by_rule(found.await?),
+        "examples": examples, "silent_nodes": silent,
     });
     Ok(json(StatusCode::OK, &shown))
+}
+
+/// The latest examples of all nodes, for each rule and each who is told apart; and the nodes that did not say theirs.
+async fn examples(admin: &Admin, hours: Range<u64>, by: Option<FoundBy>) -> (Vec<Value>, Vec<u64>) {
+    let (mut all, mut silent) = (admin.app.firewall.examples.all(), Vec::new());
+    for (node, said) in peers::ask::<Vec<Example>>(admin.capacity.leader(), EXAMPLES, ANSWER_WITHIN).await {
+        silent.extend(said.is_none().then_some(node));
+        all.extend(said.into_iter().flatten());
+    }
+    all.retain(|example| hours.contains(&(example.at_us / HOUR_US)));
+    all.sort_by_key(|example| std::cmp::Reverse(example.at_us));
+    let key = |example: &Example| Some(Scope { kind: ScopeKind::Key, id: example.key });
+    let team = |example: &Example| example.team.map(|id| Scope { kind: ScopeKind::Team, id });
+    let mut groups: BTreeMap<_, Vec<&Example>> = BTreeMap::new();
+    for example in &all {
+        let of = by.and_then(|by| if by == FoundBy::Key { key(example) } else { team(example) });
+        let group = groups.entry((of, &example.rule)).or_default();
+        if group.len() < EACH && group.iter().all(|other| other.text != example.text) {
+            group.push(example);
+        }
+    }
+    let shown: Vec<&Example> = groups.into_values().flatten().collect();
+    let mut scopes: Vec<Scope> = shown.iter().flat_map(|example| [key(example), team(example)]).flatten().collect();
+    scopes.sort_unstable();
+    scopes.dedup();
+    let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
+    let name = |scope: Option<Scope>| scope.and_then(|scope| names.get(&scope));
+    let shown = shown.into_iter().map(|one| {
+        value!({ "rule": one.rule, "key": name(key(one)), "team": name(team(one)), "text": one.text, "at": moment(one.at_us) })
+    });
+    (shown.collect(), silent)
 }
 
 fn by_rule(found: Vec<RuleCount>) -> Vec<Value> {

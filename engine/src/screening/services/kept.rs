@@ -51,7 +51,7 @@ impl Kept {
 fn size(verdict: &Verdict) -> usize {
     ENTRY
         + match verdict {
-            Verdict::Clean | Verdict::Blocked => 0,
+            Verdict::Clean | Verdict::Blocked | Verdict::InPart(_) => 0,
             Verdict::Changed(text) => text.len(),
             Verdict::Found(found) => found.iter().map(|it| size_of_val(it) + 16 + it.kind.len()).sum(),
         }

@@ -1,39 +1,43 @@
 //! Filters outside the gateway: asked over HTTP what they say of texts. Whom the gateway asks, and with which key, is in its rules; nothing
 //! that a client sends decides it.
 
+mod bedrock;
 mod guardrail;
 mod health;
 mod kept;
+mod line;
+mod moderation;
+mod names;
+mod pieces;
 mod presidio;
+mod prompt_shields;
 #[cfg(test)]
 mod tests;
 
+pub use names::NamesModel;
+
+use crate::cloud::CloudIdentity;
 use crate::upstream::Client;
 use base::clock::boot_us;
 use firewall::rules::{Finds, Service};
 use health::{Health, Turn};
-use http_body_util::{BodyExt, Limited};
 use kept::Kept;
-use reqwest::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use line::Line;
 use reqwest::{Method, Url};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use store::config::{Auth, CloudVariables};
 use store::identity::Caller;
 use store::usage::RequestId;
 
-/// The longest answer that is read.
-const ANSWER_MAX: usize = 8 << 20;
 /// Services of which it is remembered how they are.
 const SERVICES_MAX: usize = 1_000;
-/// Where the key goes. Source: <https://docs.litellm.ai/docs/adding_provider/generic_guardrail_api>; Presidio itself knows no keys, and what
-/// stands before it is given the same.
-const KEY: HeaderName = HeaderName::from_static("x-api-key");
+/// How long `tokligence-names` may take to say what it is.
+const ABOUT_WITHIN: Duration = Duration::from_secs(2);
 
 /// What a service speaks.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +46,18 @@ pub(crate) enum Filter<'a> {
     Guardrail(&'a Service),
     /// That of Presidio's analyzer.
     Presidio(&'a Service),
+    /// That of `tokligence-names`.
+    Names(&'a Service),
+    PromptShields(&'a Service),
+    Bedrock(&'a Service),
+    Moderation(&'a Service),
+}
+
+/// A text, with the name of the member whose value it is.
+#[derive(Clone, Copy)]
+pub(crate) struct Text<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) member: &'a str,
 }
 
 /// Where texts are from.
@@ -65,15 +81,17 @@ pub(crate) enum Verdict {
     Changed(Arc<str>),
     /// It must not pass, nor may those that were asked for with it: the service does not say which of them it is, so that the first has this.
     Blocked,
+    /// Too much of its request was new to read all of it; this holds for what was read.
+    InPart(Box<Verdict>),
 }
 
 /// A place in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Match {
+pub struct Match {
     /// Units: bytes.
-    pub(crate) range: Range<usize>,
+    pub range: Range<usize>,
     /// As `PERSON`: up to 64 letters, digits and `_`.
-    pub(crate) kind: Arc<str>,
+    pub kind: Arc<str>,
     pub(crate) score_percent: u8,
 }
 
@@ -112,6 +130,7 @@ impl fmt::Debug for Verdict {
             Self::Found(found) => f.debug_tuple("Found").field(found).finish(),
             Self::Changed(_) => f.write_str("Changed"),
             Self::Blocked => f.write_str("Blocked"),
+            Self::InPart(part) => f.debug_tuple("InPart").field(part).finish(),
         }
     }
 }
@@ -122,13 +141,22 @@ impl<'a> Filter<'a> {
         match finds {
             Finds::Guardrail(service) => Some(Self::Guardrail(service)),
             Finds::Presidio(service) => Some(Self::Presidio(service)),
+            Finds::Names(service) => Some(Self::Names(service)),
+            Finds::PromptShields(service) => Some(Self::PromptShields(service)),
+            Finds::BedrockGuardrail(service) => Some(Self::Bedrock(service)),
+            Finds::OpenaiModeration(service) => Some(Self::Moderation(service)),
             Finds::BuiltIn | Finds::Pattern { .. } | Finds::Words { .. } => None,
         }
     }
 
-    fn service(self) -> &'a Service {
+    pub(crate) fn service(self) -> &'a Service {
         match self {
-            Self::Guardrail(service) | Self::Presidio(service) => service,
+            Self::Guardrail(service)
+            | Self::Presidio(service)
+            | Self::Names(service)
+            | Self::PromptShields(service)
+            | Self::Bedrock(service)
+            | Self::Moderation(service) => service,
         }
     }
 
@@ -137,7 +165,11 @@ impl<'a> Filter<'a> {
         let service = self.service();
         let (name, is_answer) = match self {
             Self::Guardrail(_) => ("guardrail", source.is_answer),
-            // It does not ask who wrote a text.
+            Self::Bedrock(_) => ("bedrock", source.is_answer),
+            // These do not ask who wrote a text.
+            Self::Names(_) => ("names", false),
+            Self::PromptShields(_) => ("prompt_shields", false),
+            Self::Moderation(_) => ("moderation", false),
             Self::Presidio(_) => ("presidio", false),
         };
         let caller =
@@ -155,12 +187,33 @@ pub struct Services {
     /// By their settings: a rule with a deadline that is too short takes no service from another.
     health: Mutex<HashMap<String, Arc<Health>>>,
     kept: Mutex<Kept>,
+    variables: CloudVariables,
+    /// Who this machine is at the clouds whose guards are asked without a key: at Azure by the scope, at AWS by the region.
+    identities: Mutex<HashMap<String, Arc<CloudIdentity>>>,
 }
 
 impl Services {
     /// Asks over connections like those to upstreams, which are kept, and follow no redirects.
-    pub(crate) fn new(client: Client) -> Self {
-        Self { client, health: Mutex::default(), kept: Mutex::default() }
+    pub(crate) fn new(client: Client, variables: CloudVariables) -> Self {
+        Self { client, health: Mutex::default(), kept: Mutex::default(), variables, identities: Mutex::default() }
+    }
+
+    /// What `tokligence-names` says of itself; none where it does not answer.
+    pub async fn names_model(&self, service: &Service) -> Option<NamesModel> {
+        let asked =
+            Line::new(&self.client, Filter::Names(service), None).send(Method::GET, "/about", bytes::Bytes::new());
+        tokio::time::timeout(ABOUT_WITHIN, asked).await.ok()?.ok()
+    }
+
+    /// What it finds in a text that somebody tries; none where it does not read all of it in time.
+    pub async fn names_in(&self, service: &Service, text: &str) -> Option<Arc<[Match]>> {
+        let texts = [Text { text, member: "" }];
+        let asked = names::ask(Line::new(&self.client, Filter::Names(service), None), &texts);
+        match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await.ok()?.ok()?.pop()? {
+            Verdict::Clean => Some(Arc::default()),
+            Verdict::Found(found) => Some(found),
+            Verdict::Changed(_) | Verdict::Blocked | Verdict::InPart(_) => None,
+        }
     }
 
     /// Asks a service for its verdict on each of these texts, in their order. What it said of a text within the last minutes is not asked
@@ -171,27 +224,36 @@ impl Services {
     pub(crate) async fn ask(
         &self,
         filter: Filter<'_>,
-        texts: &[&str],
+        texts: &[Text<'_>],
         source: Source<'_>,
     ) -> Result<Vec<Verdict>, NoAnswer> {
         let hash = filter.hash(source);
-        let hashes =
-            texts.iter().map(|text| hash.clone().chain_update(text).finalize().into()).collect::<Vec<[u8; 32]>>();
+        let hash = |Text { text, member }: &Text<'_>| {
+            let member = if matches!(filter, Filter::Names(_)) { member } else { "" };
+            hash.clone()
+                .chain_update(member.len().to_le_bytes())
+                .chain_update(member)
+                .chain_update(text)
+                .finalize()
+                .into()
+        };
+        let hashes: Vec<[u8; 32]> = texts.iter().map(hash).collect();
         let mut verdicts = {
             let (mut kept, now_us) = (self.kept(), boot_us());
-            let known =
-                |(text, hash): (&&str, _)| if text.is_empty() { Some(Verdict::Clean) } else { kept.get(hash, now_us) };
+            let known = |(one, hash): (&Text<'_>, _)| {
+                if one.text.is_empty() { Some(Verdict::Clean) } else { kept.get(hash, now_us) }
+            };
             texts.iter().zip(&hashes).map(known).collect::<Vec<_>>()
         };
         let open: Vec<usize> = (0..texts.len()).filter(|&at| verdicts[at].is_none()).collect();
         if !open.is_empty() {
-            let asked: Vec<&str> = open.iter().map(|&at| texts[at]).collect();
+            let asked: Vec<Text<'_>> = open.iter().map(|&at| texts[at]).collect();
             let said = self.call(filter, &asked, source).await?;
             // Of one that is blocked with others nothing is known.
             let is_known = open.len() == 1 || !said.contains(&Verdict::Blocked);
             let (mut kept, now_us) = (self.kept(), boot_us());
             for (&at, verdict) in open.iter().zip(said) {
-                if is_known {
+                if is_known && !matches!(verdict, Verdict::InPart(_)) {
                     kept.put(hashes[at], verdict.clone(), now_us);
                 }
                 verdicts[at] = Some(verdict);
@@ -201,15 +263,25 @@ impl Services {
     }
 
     /// Asks the service, if it is well.
-    async fn call(&self, filter: Filter<'_>, texts: &[&str], source: Source<'_>) -> Result<Vec<Verdict>, NoAnswer> {
-        let service = filter.service();
+    async fn call(
+        &self,
+        filter: Filter<'_>,
+        placed: &[Text<'_>],
+        source: Source<'_>,
+    ) -> Result<Vec<Verdict>, NoAnswer> {
+        let (service, texts) = (filter.service(), &placed.iter().map(|one| one.text).collect::<Vec<_>>());
         let health = self.health_of(service);
         let turn = Turn::take(&health, boot_us()).ok_or(NoAnswer)?;
-        let line = Line { client: &self.client, service };
+        let identity = self.identity(filter);
+        let line = Line::new(&self.client, filter, identity.as_deref());
         let asked = async {
             match filter {
                 Filter::Guardrail(_) => guardrail::ask(line, texts, source).await,
                 Filter::Presidio(_) => presidio::ask(line, &health, texts).await,
+                Filter::Names(_) => names::ask(line, placed).await,
+                Filter::PromptShields(_) => prompt_shields::ask(line, texts).await,
+                Filter::Bedrock(_) => bedrock::ask(line, texts, source.is_answer).await,
+                Filter::Moderation(_) => moderation::ask(line, texts).await,
             }
         };
         let said = match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await {
@@ -239,6 +311,18 @@ impl Services {
         }
     }
 
+    /// Who this machine is to a cloud's guard for which its rule names no key.
+    fn identity(&self, filter: Filter<'_>) -> Option<Arc<CloudIdentity>> {
+        let (auth, within) = match filter {
+            Filter::PromptShields(service) if service.key.is_empty() => (Auth::Azure, prompt_shields::SCOPE),
+            Filter::Bedrock(service) if service.key.is_empty() => (Auth::Aws, service.region()),
+            _ => return None,
+        };
+        let mut known = self.identities.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || self.client.identity_of_machine(auth, within, &self.variables);
+        Some(known.entry(within.to_owned()).or_insert_with(new).clone())
+    }
+
     fn health_of(&self, service: &Service) -> Arc<Health> {
         let settings = serde_json::json!(service).to_string();
         let mut known = self.health.lock().unwrap_or_else(PoisonError::into_inner);
@@ -251,53 +335,5 @@ impl Services {
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The way to a service.
-#[derive(Clone, Copy)]
-struct Line<'a> {
-    client: &'a Client,
-    service: &'a Service,
-}
-
-impl Line<'_> {
-    /// Posts a question to a path behind the service's address, which may have it already, and reads the answer.
-    async fn post<T: DeserializeOwned>(self, path: &str, question: &impl Serialize) -> Result<T, Failure> {
-        let failed = |cause: String| Failure::Service(cause);
-        let mut url = Url::parse(&self.service.url).map_err(|cause| failed(format!("its address: {cause}")))?;
-        let base = url.path().trim_end_matches('/').to_owned();
-        if !base.ends_with(path) {
-            url.set_path(&[&base, path].concat());
-        }
-        let key = store::config::Secret::new(&*self.service.key)
-            .reveal()
-            .map_err(|cause| failed(format!("its key: {cause}")))?;
-        let mut key = HeaderValue::from_str(&key).map_err(|_| failed("its key cannot stand in a header".to_owned()))?;
-        key.set_sensitive(true);
-        let body = serde_json::to_vec(question).map_err(|cause| failed(cause.to_string()))?;
-        let body = bytes::Bytes::from(body);
-        let request = || {
-            let mut request = reqwest::Request::new(Method::POST, url.clone());
-            request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-            if !key.is_empty() {
-                request.headers_mut().insert(KEY, key.clone());
-            }
-            *request.body_mut() = Some(body.clone().into());
-            request
-        };
-        let answer = match self.client.ask(request()).await {
-            // A connection that was kept may have been closed just now; to ask again changes nothing.
-            Err(cause) if !cause.is_connect() => self.client.ask(request()).await,
-            answer => answer,
-        };
-        let answer = answer.map_err(|cause| failed(cause.without_url().to_string()))?;
-        if !answer.status().is_success() {
-            return Err(Failure::Status(answer.status().as_u16()));
-        }
-        let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
-        let body = body.map_err(|_| failed("its answer breaks off, or is longer than 8 MB".to_owned()))?;
-        // What serde says of a wrong answer may have a part of it.
-        serde_json::from_slice(&body.to_bytes()).map_err(|_| failed("its answer is not what it should be".to_owned()))
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-const PATH: &str = "/analyze";
+pub(super) const PATH: &str = "/analyze";
 /// Texts that are on their way to a service that takes one at a time.
 const AT_ONCE: usize = 8;
 /// How long one that took no list is given none: it may be replaced by a later one.
@@ -31,8 +31,8 @@ struct Question<'a, T> {
 
 /// Units: characters, as Python counts them.
 #[derive(Deserialize)]
-struct Found {
-    entity_type: String,
+pub(super) struct Found {
+    pub(super) entity_type: String,
     start: usize,
     end: usize,
     score: f64,
@@ -75,7 +75,7 @@ fn question<T>(service: &Service, text: T) -> Question<'_, T> {
 }
 
 /// What counts of what was found, with its places in bytes.
-fn verdict(service: &Service, text: Option<&&str>, found: Vec<Found>) -> Result<Verdict, Failure> {
+pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<Found>) -> Result<Verdict, Failure> {
     let wrong = || Failure::Service("it found something where there is no text, or of no kind".to_owned());
     let text = text.ok_or_else(wrong)?;
     let mut places: BTreeMap<usize, Option<usize>> =

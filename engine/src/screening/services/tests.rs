@@ -1,5 +1,7 @@
 //! The filters against real servers on loopback.
 
+mod clouds;
+
 use super::*;
 use axum::extract::{ConnectInfo, State};
 use axum::response::{IntoResponse, Response};
@@ -16,6 +18,8 @@ const GUARDRAIL: &str = "/beta/litellm_basic_guardrail_api";
 #[derive(Clone, Debug)]
 struct Asked {
     path: String,
+    query: String,
+    headers: HeaderMap,
     key: Option<String>,
     connection: u16,
     question: Value,
@@ -60,8 +64,9 @@ async fn note(
     body: Bytes,
 ) -> Response {
     let key = headers.get("x-api-key").map(|key| key.to_str().unwrap().to_owned());
-    let question = serde_json::from_slice(&body).unwrap();
-    let asked = Asked { path: uri.path().to_owned(), key, connection: from.port(), question };
+    let question = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
+    let query = uri.query().unwrap_or_default().to_owned();
+    let asked = Asked { path: uri.path().to_owned(), query, headers, key, connection: from.port(), question };
     all.lock().unwrap().push(asked.clone());
     if asked.question.to_string().contains("hang") {
         std::future::pending::<()>().await;
@@ -77,17 +82,30 @@ struct Gateway {
 
 impl Gateway {
     async fn new() -> Self {
+        Self::with(&[]).await
+    }
+
+    /// With these variables of the clouds.
+    async fn with(variables: &[(&str, &str)]) -> Self {
+        let variables: Vec<_> = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
         let (_, key) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
-        let services = Services::new(Client::new(&config::Upstream::default(), Vec::new()).unwrap());
+        let services = Services::new(
+            Client::new(&config::Upstream::default(), Vec::new()).unwrap(),
+            CloudVariables::of(&variables),
+        );
         Self { services, caller: identity.lookup(key.expose()).await.unwrap() }
     }
 
     async fn ask(&self, filter: Filter<'_>, texts: &[&str]) -> Result<Vec<Verdict>, NoAnswer> {
         let source = Source { caller: &self.caller, request: RequestId([3; 16]), is_answer: false };
-        self.services.ask(filter, texts, source).await
+        self.services.ask(filter, &alone(texts), source).await
     }
+}
+
+fn alone<'a>(texts: &[&'a str]) -> Vec<Text<'a>> {
+    texts.iter().map(|text| Text { text, member: "" }).collect()
 }
 
 fn said(value: Value) -> Response {
@@ -166,7 +184,7 @@ async fn a_filter_that_does_not_say_what_it_should_gives_no_answer() {
         ("no action", |_| said(json!({ "status": "ok" }))),
         ("an unknown action", |_| said(json!({ "action": "MAYBE" }))),
         ("another number of texts", |_| said(json!({ "action": "NONE", "texts": ["a", "b"] }))),
-        ("more than 8 MB", |_| said(json!({ "action": "NONE", "blocked_reason": "x".repeat(ANSWER_MAX) }))),
+        ("more than 8 MB", |_| said(json!({ "action": "NONE", "blocked_reason": "x".repeat(line::ANSWER_MAX) }))),
         ("a page", |_| "<html>".into_response()),
         ("texts that it does not take", |_| StatusCode::UNPROCESSABLE_ENTITY.into_response()),
     ];

@@ -28,7 +28,7 @@ pub(super) enum FirewallCommand {
     Undo,
     /// Show what the rules find in a text. Nothing of it is kept.
     Test(Box<TestArgs>),
-    /// Show how much the rules have found.
+    /// Show how much the rules have found, with masked examples.
     Stats {
         /// From this day or moment on, as 2026-11-23 or 2026-11-23T10:00:00Z.
         #[arg(long)]
@@ -39,6 +39,17 @@ pub(super) enum FirewallCommand {
         /// Whose texts it was: of each key, or each team. Refused requests are in `gateway refusals`.
         #[arg(long, value_parser = ["key", "team"])]
         by: Option<String>,
+    },
+    /// Say whose requests are those of coding agents, so that the files that they write are right.
+    ///
+    /// Their requests are looked at as all others. What the model makes up itself stays as it is, and their own keys, cards and ids come back
+    /// in the arguments of every tool.
+    CodingAgent {
+        #[command(flatten)]
+        scope: Scope,
+        /// Take it back.
+        #[arg(long)]
+        off: bool,
     },
     /// Set what concerns all rules.
     Settings {
@@ -68,7 +79,7 @@ pub(super) struct TestArgs {
 /// Whose requests.
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
-struct Scope {
+pub(super) struct Scope {
     /// Those of a team.
     #[arg(long)]
     team: Option<String>,
@@ -121,6 +132,15 @@ impl FirewallCommand {
                     Call::get(&["firewall", "stats"]).query("since", since).query("until", until).query("by", by);
                 let stats: Value = client.json(call).await?;
                 context.output.show(&stats, shown::stats)
+            }
+            FirewallCommand::CodingAgent { scope, off } => {
+                let unnamed = || {
+                    Failure::Usage("say whose requests they are: --key NAME, --team NAME or --model NAME".to_owned())
+                };
+                let body =
+                    json!({ if off { "no_coding_agent" } else { "coding_agent" }: scope.text().ok_or_else(unnamed)? });
+                let set: Value = client.json(Call::put(&["firewall", "settings"], &body)).await?;
+                context.output.show(&set, shown::settings)
             }
             FirewallCommand::Settings { unreadable, trusted_tools, trust_none } => {
                 let tools = (trust_none || !trusted_tools.is_empty()).then_some(trusted_tools);

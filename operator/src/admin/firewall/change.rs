@@ -2,9 +2,10 @@
 
 use super::super::fields::Fields;
 use super::ALL;
+use super::filter::FilterFields;
 use crate::error::AdminError;
 use firewall::builtin;
-use firewall::rules::{Finds, For, LONGEST, LONGEST_MAX, LooksAt, Mode, Rule, RuleSet, Service};
+use firewall::rules::{Finds, For, LONGEST, LONGEST_MAX, LooksAt, Mode, Rule, RuleSet};
 use firewall::scan::{Scanner, Way};
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
@@ -17,35 +18,15 @@ pub(super) struct RuleFields {
     pattern: Option<String>,
     longest: Option<u64>,
     words: Option<Vec<String>>,
-    guardrail: Option<String>,
-    presidio: Option<String>,
-    service: ServiceFields,
+    filter: FilterFields,
     near: Option<Vec<String>>,
     allow: Option<Vec<String>>,
     looks_at: Option<LooksAt>,
 }
 
-#[derive(Default, PartialEq)]
-struct ServiceFields {
-    key: Option<String>,
-    deadline_ms: Option<u64>,
-    send_identity: Option<bool>,
-    language: Option<String>,
-    entities: Option<Vec<String>>,
-    score_percent_min: Option<u8>,
-}
-
 impl RuleFields {
     pub(super) fn read(fields: &mut Fields, scope: For) -> Result<Self, AdminError> {
         let texts = |fields: &mut Fields, name| if fields.has(name) { fields.texts(name).map(Some) } else { Ok(None) };
-        let service = ServiceFields {
-            key: fields.text("service_key")?,
-            deadline_ms: fields.limit("deadline_ms")?,
-            send_identity: if fields.has("send_identity") { Some(fields.flag("send_identity")?) } else { None },
-            language: fields.text("language")?,
-            entities: texts(fields, "entities")?,
-            score_percent_min: fields.whole("score_percent_min", 100)?.and_then(|percent| u8::try_from(percent).ok()),
-        };
         Ok(Self {
             scope,
             mode: fields
@@ -55,9 +36,7 @@ impl RuleFields {
             pattern: fields.text("pattern")?,
             longest: fields.whole("longest", LONGEST_MAX as u64)?,
             words: texts(fields, "words")?,
-            guardrail: fields.text("guardrail")?,
-            presidio: fields.text("presidio")?,
-            service,
+            filter: FilterFields::read(fields)?,
             near: texts(fields, "near")?,
             allow: texts(fields, "allow")?,
             looks_at: fields.text("looks_at")?.map(|text| parse_looks_at(&text)).transpose()?,
@@ -66,20 +45,18 @@ impl RuleFields {
 
     /// Whether it is about a filter outside.
     pub(super) fn names_service(&self) -> bool {
-        self.guardrail.is_some() || self.presidio.is_some() || self.service != ServiceFields::default()
+        self.filter.is_given()
     }
 
     /// What is noted of it: no word, and no pattern, which may have some in it.
     pub(super) fn noted(&self) -> Value {
         let count = |texts: &Option<Vec<String>>| texts.as_ref().map(Vec::len);
-        let url = self.guardrail.as_ref().or(self.presidio.as_ref());
-        let host = url.and_then(|url| reqwest::Url::parse(url).ok()).map(|url| url.origin().ascii_serialization());
         let mode = self.mode.map(|mode| mode.map_or("inherit", Mode::as_str));
         let noted = value!({
             "for": (mode.is_some() || self.allow.is_some()).then(|| self.scope.to_string()), "mode": mode,
             "pattern_bytes": self.pattern.as_ref().map(String::len), "longest": self.longest,
             "words": count(&self.words), "near": count(&self.near), "allow": count(&self.allow),
-            "looks_at": self.looks_at, "service": host,
+            "looks_at": self.looks_at, "service": self.filter.noted(),
         });
         let Value::Object(noted) = noted else { return noted };
         noted.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
@@ -100,7 +77,12 @@ impl RuleFields {
         for name in builtin::names() {
             rules.rules.entry(name.to_owned()).or_default();
         }
-        rules.rules.values_mut().for_each(|rule| set_mode(rule, &self.scope, mode));
+        // Names cost seconds: they are looked for where somebody has asked for that rule itself.
+        let is_set = |rule: &&mut Rule| {
+            let is_on = rule.modes.get(&self.scope).is_some_and(|mode| *mode != Mode::Disabled);
+            !matches!(rule.finds, Finds::Names(_)) || is_on || mode == Some(Mode::Disabled)
+        };
+        rules.rules.values_mut().filter(is_set).for_each(|rule| set_mode(rule, &self.scope, mode));
         Ok(())
     }
 
@@ -112,7 +94,8 @@ impl RuleFields {
         let before = rules.rules.get(name).cloned();
         let mut rule = before.clone().unwrap_or_default();
         if before.is_none() && self.mode.is_none() {
-            rule.modes.insert(For::Cluster, Mode::Monitor);
+            // No text goes to a filter outside but of those who were named.
+            rule.modes.insert(if self.names_service() { self.scope.clone() } else { For::Cluster }, Mode::Monitor);
         }
         if let Some(mode) = self.mode {
             set_mode(&mut rule, &self.scope, mode);
@@ -127,7 +110,7 @@ impl RuleFields {
             (Some(allow), of) => _ = rule.allow_for.insert(of.clone(), allow),
         }
         rule.finds = self.finds(rule.finds)?;
-        let is_filter = matches!(rule.finds, Finds::Guardrail(_) | Finds::Presidio(_));
+        let is_filter = rule.finds.service().is_some();
         // An answer waits for a filter outside, so that it looks at requests unless it is set to look at answers.
         let of_new = if is_filter { LooksAt::Requests } else { LooksAt::Both };
         rule.looks_at = looks_at.unwrap_or(if before.is_none() { of_new } else { rule.looks_at });
@@ -139,14 +122,9 @@ impl RuleFields {
     }
 
     fn finds(self, before: Finds) -> Result<Finds, AdminError> {
-        let names_service = self.names_service();
-        let kinds = [
-            ("pattern", self.pattern.is_some()),
-            ("words", self.words.is_some()),
-            ("guardrail", self.guardrail.is_some()),
-            ("presidio", self.presidio.is_some()),
-        ];
-        let named: Vec<&str> = kinds.into_iter().filter(|(_, is_there)| *is_there).map(|(kind, _)| kind).collect();
+        let own = [("pattern", self.pattern.is_some()), ("words", self.words.is_some())];
+        let own = own.into_iter().filter(|(_, is_there)| *is_there).map(|(kind, _)| kind);
+        let named: Vec<&str> = own.chain(self.filter.kinds()).collect();
         if let [_, second, ..] = named[..] {
             return Err(AdminError::invalid(
                 second,
@@ -154,49 +132,18 @@ impl RuleFields {
             ));
         }
         let longest = self.longest.and_then(|longest| usize::try_from(longest).ok());
-        let at = |url: String, before: Option<Service>| Service { url, ..before.unwrap_or_default() };
-        let mut finds = match before {
-            Finds::Pattern { pattern, longest: before } if named.is_empty() => {
+        let finds = self.filter.over(match (self.pattern, self.words, before) {
+            (Some(pattern), ..) => Finds::Pattern { pattern, longest: longest.unwrap_or(LONGEST) },
+            (_, Some(words), _) => Finds::Words { words: trimmed(words) },
+            (.., Finds::Pattern { pattern, longest: before }) => {
                 Finds::Pattern { pattern, longest: longest.unwrap_or(before) }
             }
-            before if named.is_empty() => before,
-            before => {
-                let (guardrail, presidio) = match before {
-                    Finds::Guardrail(service) => (Some(service), None),
-                    Finds::Presidio(service) => (None, Some(service)),
-                    _ => (None, None),
-                };
-                let Self { pattern, words, guardrail: of_guardrail, presidio: of_presidio, .. } = self;
-                let words = || Finds::Words { words: trimmed(words.unwrap_or_default()) };
-                let pattern = pattern.map(|pattern| Finds::Pattern { pattern, longest: longest.unwrap_or(LONGEST) });
-                let of_guardrail = of_guardrail.map(|url| Finds::Guardrail(at(url, guardrail)));
-                let of_presidio = of_presidio.map(|url| Finds::Presidio(at(url, presidio)));
-                pattern.or(of_guardrail).or(of_presidio).unwrap_or_else(words)
-            }
-        };
+            (.., before) => before,
+        })?;
         if longest.is_some() && !matches!(finds, Finds::Pattern { .. }) {
             return Err(AdminError::invalid("longest", "is said of a pattern only"));
         }
-        match &mut finds {
-            Finds::Guardrail(service) | Finds::Presidio(service) => self.service.over(service),
-            _ if names_service => {
-                return Err(AdminError::invalid("guardrail", "is needed, or `presidio`: the address of the filter"));
-            }
-            _ => {}
-        }
         Ok(finds)
-    }
-}
-
-impl ServiceFields {
-    fn over(self, service: &mut Service) {
-        let Self { key, deadline_ms, send_identity, language, entities, score_percent_min } = self;
-        service.key = key.unwrap_or_else(|| std::mem::take(&mut service.key));
-        service.deadline_ms = deadline_ms.unwrap_or(service.deadline_ms);
-        service.send_identity = send_identity.unwrap_or(service.send_identity);
-        service.language = language.unwrap_or_else(|| std::mem::take(&mut service.language));
-        service.entities = entities.unwrap_or_else(|| std::mem::take(&mut service.entities));
-        service.score_percent_min = score_percent_min.unwrap_or(service.score_percent_min);
     }
 }
 

@@ -16,16 +16,34 @@ pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&st
     rules.extend(state.rules.rules.iter().map(|(name, rule)| (name.as_str(), rule)));
     rules.retain(|name, _| asked(name));
     let scopes = rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
-    let mut scopes: Vec<Scope> = scopes.filter_map(tenant).collect();
+    let mut scopes: Vec<Scope> = scopes.chain(&state.rules.coding_agents).filter_map(tenant).collect();
     scopes.sort_unstable();
     scopes.dedup();
     let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
-    let rules: Vec<Value> = rules.into_iter().map(|(name, rule)| shown(name, rule, &names)).collect();
+    let mut all = Vec::new();
+    for (name, rule) in rules {
+        let mut shown = shown(name, rule, &names);
+        if let Finds::Names(service) = &rule.finds {
+            shown["reads"] = reads(admin, service).await;
+        }
+        all.push(shown);
+    }
+    let agents = state.rules.coding_agents.iter();
+    let agents: Vec<Value> =
+        agents.map(|of| value!({ "for": of.to_string(), "name": tenant(of).and_then(|of| names.get(&of)) })).collect();
     let behind: Vec<u64> = state.nodes.iter().filter(|node| !node.has_rules).map(|node| node.id).collect();
     value!({
-        "version": state.version, "rules": rules, "unreadable": state.rules.unreadable,
+        "version": state.version, "rules": all, "coding_agents": agents, "unreadable": state.rules.unreadable,
         "trusted_tools": state.rules.trusted_tools, "nodes": state.nodes, "behind": behind,
     })
+}
+
+/// What `tokligence-names` beside this node runs, and what that takes; null where it does not answer.
+async fn reads(admin: &Admin, service: &Service) -> Value {
+    let Some(about) = admin.app.firewall_services.names_model(service).await else { return Value::Null };
+    let mut reads = value!(about);
+    reads["seconds_for_100_kb"] = 100_000_u64.div_ceil(about.characters_per_second.max(1)).into();
+    reads
 }
 
 fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
@@ -43,20 +61,16 @@ fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
     });
     let allow_for: Vec<Value> = allow_for.collect();
     let mut shown = value!({
-        "name": name, "title": title(name, rule), "kind": kind(&rule.finds), "modes": modes,
+        "name": name, "title": title(name, rule), "kind": rule.finds.kind(), "modes": modes,
         "looks_at": rule.looks_at, "near": rule.near, "allow": rule.allow, "allow_for": allow_for, "longest": longest(name, rule),
     });
     match &rule.finds {
         Finds::BuiltIn => {}
         Finds::Pattern { pattern, .. } => shown["pattern"] = value!(pattern),
         Finds::Words { words } => shown["words"] = value!(words.len()),
-        Finds::Guardrail(service) | Finds::Presidio(service) => shown["service"] = service_of(service),
+        filter => shown["service"] = value!(filter.service()),
     }
     shown
-}
-
-fn service_of(service: &Service) -> Value {
-    serde_json::to_value(service).expect("a service is a plain struct")
 }
 
 fn title(name: &str, rule: &Rule) -> String {
@@ -67,16 +81,14 @@ fn title(name: &str, rule: &Rule) -> String {
         Finds::Words { words } => format!("{} words", words.len()),
         Finds::Guardrail(service) => format!("guardrail at {}", service.url),
         Finds::Presidio(service) => format!("Presidio at {}", service.url),
-    }
-}
-
-fn kind(finds: &Finds) -> &'static str {
-    match finds {
-        Finds::BuiltIn => "built_in",
-        Finds::Pattern { .. } => "pattern",
-        Finds::Words { .. } => "words",
-        Finds::Guardrail(_) => "guardrail",
-        Finds::Presidio(_) => "presidio",
+        Finds::Names(service) => {
+            format!("names, places, addresses, birth dates and document numbers, by {}", service.url)
+        }
+        Finds::PromptShields(service) => format!("Azure's Prompt Shields at {}", service.url),
+        Finds::BedrockGuardrail(service) => {
+            format!("Bedrock's {}, version {}", service.guardrail, service.guardrail_version)
+        }
+        Finds::OpenaiModeration(service) => format!("OpenAI's moderation at {}", service.url),
     }
 }
 
@@ -86,6 +98,6 @@ fn longest(name: &str, rule: &Rule) -> Option<usize> {
         Finds::BuiltIn => builtin::find(name).map(|known| known.longest),
         Finds::Pattern { longest, .. } => Some(*longest),
         Finds::Words { words } => words.iter().map(String::len).max(),
-        Finds::Guardrail(_) | Finds::Presidio(_) => None,
+        _ => None,
     }
 }

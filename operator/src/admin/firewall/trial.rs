@@ -7,6 +7,7 @@ use super::change::RuleFields;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
+use engine::screening::Match;
 use firewall::rules::{Finds, For, LooksAt, Mode, Rule, RuleSet, Whose};
 use firewall::scan::{Found, Scanner, Way};
 use firewall::stand_in::StandIns;
@@ -16,6 +17,7 @@ use http::StatusCode;
 use ledger::model::ScopeKind;
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
 
 /// The longest body.
@@ -43,12 +45,19 @@ pub(in super::super) async fn try_text(State(admin): State<Admin>, request: Requ
         tried.push((name, given));
     }
     let rules = admin.settings.rules.state().await.rules;
+    // Of filters outside, the one that runs beside the gateway is asked, as it is set: a rule that is only tried names no address to send to.
+    let mut names = BTreeMap::new();
+    for (name, rule) in rules.rules.iter().filter(|(name, _)| tried.iter().all(|(other, _)| other != *name)) {
+        if let Finds::Names(service) = &rule.finds {
+            names.extend(admin.app.firewall_services.names_in(service, &text).await.map(|found| (name.clone(), found)));
+        }
+    }
     let found = tokio::task::spawn_blocking(move || {
         let mut rules = rules;
         for (name, given) in tried {
             given.over(&name, &mut rules)?;
         }
-        find(&rules, &whose, &text)
+        find(&rules, &whose, &text, &names)
     });
     Ok(json(StatusCode::OK, &found.await.map_err(|_| AdminError::Internal)??))
 }
@@ -70,22 +79,34 @@ async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
 }
 
 /// Looks with all rules, also with those that are disabled: so people see what one would find before they switch it on.
-fn find(rules: &RuleSet, whose: &As, text: &str) -> Result<Value, AdminError> {
+fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[Match]>>) -> Result<Value, AdminError> {
     let bad = |bad: BadRule| AdminError::invalid(&bad.rule, bad.problem);
     let whose = Whose { key: whose.key, team: whose.team, model: &whose.model };
     let mut all: BTreeMap<String, Rule> = builtin::names().map(|name| (name.to_owned(), Rule::default())).collect();
     all.extend(rules.rules.clone());
     let modes: BTreeMap<String, Mode> = all.iter().map(|(name, rule)| (name.clone(), rule.mode(whose))).collect();
-    let is_outside = |rule: &Rule| matches!(rule.finds, Finds::Guardrail(_) | Finds::Presidio(_));
-    let outside: Vec<String> = all.iter().filter(|(_, rule)| is_outside(rule)).map(|(name, _)| name.clone()).collect();
-    all.retain(|_, rule| !is_outside(rule));
+    let is_not_asked = |name: &String, rule: &Rule| rule.finds.service().is_some() && !names.contains_key(name);
+    let outside: Vec<String> =
+        all.extract_if(.., |name, rule| is_not_asked(name, rule)).map(|(name, _)| name).collect();
     for (name, rule) in &mut all {
         rule.modes = [(For::Cluster, modes[name].max(Mode::Monitor))].into();
         rule.looks_at = LooksAt::Both;
     }
     let scanner = Scanner::new(&RuleSet { rules: all, ..RuleSet::default() }).map_err(bad)?;
     let looks = scanner.modes(whose, Way::Request);
-    let found = scanner.find(&looks, text, "");
+    let (mut found, mut kinds) = (scanner.find(&looks, text, ""), BTreeMap::new());
+    for (rule, name, _) in scanner.rules().filter(|(rule, ..)| looks[usize::from(*rule)] != Mode::Disabled) {
+        for one in names
+            .get(&**name)
+            .into_iter()
+            .flat_map(|all| all.iter())
+            .filter(|one| !scanner.allows(rule, &text[one.range.clone()]))
+        {
+            found.push(Found { rule, at: one.range.clone() });
+            kinds.insert((rule, one.range.start), &one.kind);
+        }
+    }
+    found.sort_by_key(|found| found.at.start);
     let mode = |found: &Found| modes[&**scanner.name(found.rule)];
     let place = |found: &Found| {
         let [begin, end] = [found.at.start, found.at.end].map(|at| text[..at].chars().count());
@@ -96,7 +117,11 @@ fn find(rules: &RuleSet, whose: &As, text: &str) -> Result<Value, AdminError> {
     let (mut after, mut at, mut stand_ins) = (String::new(), 0, StandIns::new([0; 32]));
     for (place, rule) in joined(&redacted, &looks) {
         after.push_str(&text[at..place.start]);
-        after.push_str(stand_ins.put(scanner.name(rule), scanner.class(rule), &text[place.clone()]));
+        after.push_str(stand_ins.put(
+            kinds.get(&(rule, place.start)).unwrap_or(&scanner.name(rule)),
+            scanner.class(rule),
+            &text[place.clone()],
+        ));
         at = place.end;
     }
     after.push_str(&text[at..]);

@@ -38,13 +38,37 @@ pub(in super::super) struct SetArgs {
     /// Ask Presidio's analyzer.
     #[arg(long, value_name = "URL", help_heading = "What it finds")]
     presidio: Option<String>,
-    /// Kinds that Presidio is to find, as PERSON.
+    /// Ask tokligence-names for names, places, addresses, birth dates and document numbers.
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "http://127.0.0.1:5002", help_heading = "What it finds")]
+    names: Option<String>,
+    /// Ask Azure's Prompt Shields, at the endpoint of a Content Safety resource.
+    #[arg(long, value_name = "URL", help_heading = "What it finds")]
+    prompt_shields: Option<String>,
+    /// Ask a guardrail of Bedrock.
+    #[arg(long, value_name = "ARN", help_heading = "What it finds")]
+    bedrock_guardrail: Option<String>,
+    /// Ask OpenAI's moderation.
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = "What it finds")]
+    openai_moderation: Option<String>,
+    /// The version of Bedrock's guardrail; DRAFT unless it is named.
+    #[arg(long, value_name = "VERSION", help_heading = "Filters outside")]
+    guardrail_version: Option<String>,
+    /// Another address of the service, as a private endpoint of Bedrock.
+    #[arg(long, value_name = "URL", help_heading = "Filters outside")]
+    service_url: Option<String>,
+    /// How much text of one request tokligence-names reads that it has not seen before; 150000 unless it is named.
+    #[arg(long, value_name = "CHARACTERS", help_heading = "Filters outside")]
+    new_characters: Option<u64>,
+    /// What becomes of a request with more: it is refused, unless the rest may pass unread.
+    #[arg(long, value_parser = ["pass", "refuse"], help_heading = "Filters outside")]
+    beyond: Option<String>,
+    /// Kinds that Presidio or tokligence-names is to find, as PERSON.
     #[arg(long = "entity", value_name = "KIND", help_heading = "Filters outside")]
     entities: Vec<String>,
     /// The language of texts, for Presidio.
     #[arg(long, help_heading = "Filters outside")]
     language: Option<String>,
-    /// Findings of Presidio with a lower score do not count.
+    /// Findings of Presidio or tokligence-names with a lower score do not count.
     #[arg(long, value_name = "PERCENT", help_heading = "Filters outside")]
     score: Option<u64>,
     /// The service's key, as env:NAME or file:PATH, which each node reads.
@@ -80,7 +104,10 @@ impl SetArgs {
             "entities": some(&self.entities), "language": self.language, "score_percent_min": self.score,
             "service_key": self.service_key, "deadline_ms": deadline_ms, "send_identity": self.send_identity,
             "near": some(&self.near), "allow": some(&self.allow), "looks_at": self.looks_at,
-            "unreadable": self.unreadable,
+            "unreadable": self.unreadable, "names": self.names, "prompt_shields": self.prompt_shields,
+            "bedrock_guardrail": self.bedrock_guardrail, "openai_moderation": self.openai_moderation,
+            "guardrail_version": self.guardrail_version, "service_url": self.service_url,
+            "new_characters_max": self.new_characters, "beyond": self.beyond,
         });
         let Value::Object(body) = body else { return body };
         let mut body: Map<String, Value> = body.into_iter().filter(|(_, value)| !value.is_null()).collect();

@@ -67,7 +67,35 @@ fn whole(rules: &Value) -> String {
     if !items(&rules["trusted_tools"]).is_empty() {
         lines.push(format!("trusted tools: {}", cell(&rules["trusted_tools"])));
     }
+    let agents: Vec<String> = items(&rules["coding_agents"]).iter().map(whose).collect();
+    if !agents.is_empty() {
+        lines.push(format!(
+            "coding agents: {}. Nothing that a model writes for them is replaced, and all their tools are trusted; rules in `enforce` still refuse",
+            agents.join(", ")
+        ));
+    }
+    lines.extend(items(&rules["rules"]).iter().filter_map(cost_of_names));
     lines.join("\n")
+}
+
+/// What a rule that asks `tokligence-names` costs, and where it stops reading.
+fn cost_of_names(rule: &Value) -> Option<String> {
+    let (name, service, reads) = (cell(&rule["name"]), &rule["service"], rule.get("reads")?);
+    let cost = match reads["seconds_for_100_kb"].as_u64() {
+        Some(seconds) => format!(
+            "{} reads {} characters a second: a coding agent with 100 KB waits up to about {seconds} s for its first answer, later for what is new",
+            cell(&reads["model"]),
+            reads["characters_per_second"]
+        ),
+        None => format!(
+            "nothing answers at {}, so that its cost is unknown: start `tokligence-names` beside each node. Until then requests that it would replace in get 503",
+            cell(&service["url"])
+        ),
+    };
+    let beyond =
+        if service["beyond"] == "pass" { "the rest of a request passes unread" } else { "a request is refused" };
+    let most = &service["new_characters_max"];
+    Some(format!("{name}: {cost}\n{name}: beyond {most} new characters {beyond} (--new-characters, --beyond)"))
 }
 
 /// How many nodes go by the rules, and why others do not.
@@ -93,6 +121,7 @@ pub(super) fn set(name: &str, rules: &Value) -> String {
         _ => shown.iter().map(|rule| format!("{name}: {} ({})", modes(rule), cell(&rule["title"]))).collect(),
     };
     lines.push(nodes(rules));
+    lines.extend(shown.iter().filter(|rule| name != ALL || modes(rule) != "disabled").filter_map(cost_of_names));
     let is_outside = |rule: &Value| !rule["service"].is_null() && rule["looks_at"] != "requests";
     if shown.iter().any(is_outside) {
         lines.push(
@@ -157,12 +186,27 @@ pub(super) fn stats(stats: &Value) -> String {
         .filter(|[.., requests, found]| requests != "0" || found != "0")
         .collect();
     let span = format!("from {} to {}", cell(&stats["since"]), cell(&stats["until"]));
-    if rows.is_empty() {
+    if rows.is_empty() && items(&stats["examples"]).is_empty() {
         return format!("{span} nothing was found; `gateway firewall list` shows which rules look");
     }
     let (head, first) = (["OF", "RULE", "MODE", "REQUESTS", "FOUND"], usize::from(!has_whose));
     let rows = rows.iter().map(|row| row[first..].to_vec());
-    format!("{}\n\n{span}", table(&head[first..], rows))
+    format!("{}{}\n\n{span}", table(&head[first..], rows), examples(stats))
+}
+
+/// What nodes have in their memory of the latest findings.
+fn examples(stats: &Value) -> String {
+    let all = items(&stats["examples"]);
+    let rows = all.iter().map(|one| ["rule", "team", "key", "text"].map(|field| cell(&one[field])));
+    let mut text = if all.is_empty() {
+        String::new()
+    } else {
+        format!("\n\n{}", table(&["RULE", "TEAM", "KEY", "EXAMPLE, MASKED"], rows))
+    };
+    if !items(&stats["silent_nodes"]).is_empty() {
+        text += &format!("\n\nwithout the examples of nodes that do not answer: {}", cell(&stats["silent_nodes"]));
+    }
+    text
 }
 
 #[cfg(test)]

@@ -1,0 +1,91 @@
+//! A guardrail of Bedrock. What it blocks is refused; what it masks gets a stand-in of ours, so that it comes back.
+//!
+//! Source: botocore 1.45, `ApplyGuardrail` in `data/bedrock-runtime/2023-09-30/service-2.json`.
+
+use super::pieces::{answers, blocking, packed};
+use super::{Failure, Line, Match, Verdict};
+use futures_util::FutureExt;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Characters of one question. What an account may send at once is a quota, in units of 1,000.
+const MOST: usize = 25_000;
+
+#[derive(Deserialize)]
+struct Said {
+    action: Action,
+    assessments: Vec<Value>,
+}
+
+#[derive(Deserialize, PartialEq)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+enum Action {
+    None,
+    GuardrailIntervened,
+}
+
+pub(super) async fn ask(line: Line<'_>, texts: &[&str], is_answer: bool) -> Result<Vec<Verdict>, Failure> {
+    let [guardrail, version] = [&line.service.guardrail, &line.service.guardrail_version];
+    let guardrail = utf8_percent_encode(guardrail, NON_ALPHANUMERIC).to_string().replace("%2D", "-");
+    let path = &format!("/guardrail/{guardrail}/version/{version}/apply");
+    let (pieces, source) = (packed(texts, MOST), if is_answer { "OUTPUT" } else { "INPUT" });
+    let questions =
+        pieces.iter().map(|piece| json!({ "source": source, "content": [{ "text": { "text": piece.text } }] }));
+    let asked = questions.map(|question| async move { line.post::<Said>(path, &question).await }.boxed());
+    let said = answers(asked.collect()).await?;
+    let (mut masked, mut blocked) = (BTreeMap::new(), Vec::new());
+    for (piece, said) in pieces.iter().zip(&said).filter(|(_, said)| said.action == Action::GuardrailIntervened) {
+        let own: Vec<_> = said.assessments.iter().flat_map(masks).collect();
+        // What cannot be shown in a text cannot be taken out of it.
+        let is_shown = |(value, _): &(&str, _)| !value.is_empty() && texts.iter().any(|text| text.contains(value));
+        if own.is_empty() || !own.iter().all(is_shown) || said.assessments.iter().any(blocks) {
+            blocked.push(piece.first);
+        } else {
+            masked.extend(own);
+        }
+    }
+    let verdicts = blocking(texts.len(), blocked.into_iter()).into_iter().zip(texts);
+    Ok(verdicts.map(|(verdict, text)| if verdict == Verdict::Clean { found(text, &masked) } else { verdict }).collect())
+}
+
+/// Whether any of its policies blocks, those that are added later too.
+fn blocks(assessment: &Value) -> bool {
+    match assessment {
+        Value::Object(members) => assessment["action"] == "BLOCKED" || members.values().any(blocks),
+        Value::Array(all) => all.iter().any(blocks),
+        _ => false,
+    }
+}
+
+/// What it masks, and the kind of each.
+fn masks(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
+    let lists = ["piiEntities", "regexes"].map(|list| assessment["sensitiveInformationPolicy"][list].as_array());
+    let is_kind = |kind: &&str| {
+        (1..=64).contains(&kind.len()) && kind.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')
+    };
+    let masked = lists.into_iter().flatten().flatten().filter(|one| one["action"] == "ANONYMIZED");
+    masked.map(move |one| {
+        (one["match"].as_str().unwrap_or_default(), one["type"].as_str().filter(is_kind).unwrap_or("MASKED"))
+    })
+}
+
+/// It names values and no places: each is found wherever it stands as a word, or else wherever it stands.
+fn found(text: &str, masked: &BTreeMap<&str, &str>) -> Verdict {
+    let mut matches = Vec::new();
+    for (value, kind) in masked {
+        let is_letter = |letter: char| letter.is_ascii_alphanumeric();
+        let is_word =
+            |at: &usize| !text[..*at].ends_with(is_letter) && !text[at + value.len()..].starts_with(is_letter);
+        let (words, others): (Vec<usize>, Vec<usize>) = text.match_indices(value).map(|(at, _)| at).partition(is_word);
+        let places = if words.is_empty() { others } else { words };
+        matches.extend(places.into_iter().map(|at| Match {
+            range: at..at + value.len(),
+            kind: (*kind).into(),
+            score_percent: 100,
+        }));
+    }
+    matches.sort_by_key(|one| (one.range.start, std::cmp::Reverse(one.range.end)));
+    if matches.is_empty() { Verdict::Clean } else { Verdict::Found(matches.into()) }
+}

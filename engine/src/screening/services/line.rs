@@ -1,0 +1,98 @@
+//! The way to a service: its address, and who the gateway is to it.
+
+use super::{Failure, Filter, prompt_shields};
+use crate::cloud::{CloudIdentity, Signed, body_hash};
+use crate::upstream::Client;
+use bytes::Bytes;
+use firewall::rules::Service;
+use http::HeaderMap;
+use http_body_util::{BodyExt, Limited};
+use reqwest::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use reqwest::{Method, Url};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The longest answer that is read.
+pub(super) const ANSWER_MAX: usize = 8 << 20;
+
+#[derive(Clone, Copy)]
+pub(super) struct Line<'a> {
+    client: &'a Client,
+    pub(super) service: &'a Service,
+    /// The header with its key, and what stands before that in it.
+    key: (&'static str, &'static str),
+    /// Who this machine is at the service's cloud, where the rule names no key.
+    identity: Option<&'a CloudIdentity>,
+}
+
+impl<'a> Line<'a> {
+    pub(super) fn new(client: &'a Client, filter: Filter<'a>, identity: Option<&'a CloudIdentity>) -> Self {
+        let key = match filter {
+            // Source: <https://docs.litellm.ai/docs/adding_provider/generic_guardrail_api>; Presidio itself knows no keys, and what stands
+            // before it is given the same.
+            Filter::Guardrail(_) | Filter::Presidio(_) | Filter::Names(_) => ("x-api-key", ""),
+            Filter::PromptShields(_) => (prompt_shields::KEY, ""),
+            Filter::Bedrock(_) | Filter::Moderation(_) => ("authorization", "Bearer "),
+        };
+        Self { client, service: filter.service(), key, identity }
+    }
+
+    /// Posts a question to a path behind the service's address, which may have it already, and reads the answer.
+    pub(super) async fn post<T: DeserializeOwned>(self, path: &str, question: &impl Serialize) -> Result<T, Failure> {
+        let body = serde_json::to_vec(question).map_err(|cause| Failure::Service(cause.to_string()))?;
+        self.send(Method::POST, path, body.into()).await
+    }
+
+    pub(super) async fn send<T: DeserializeOwned>(self, method: Method, path: &str, body: Bytes) -> Result<T, Failure> {
+        let failed = |cause: String| Failure::Service(cause);
+        let mut url = Url::parse(&self.service.url).map_err(|cause| failed(format!("its address: {cause}")))?;
+        let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, Some(query)));
+        let base = url.path().trim_end_matches('/').to_owned();
+        if !base.ends_with(path) {
+            url.set_path(&[&base, path].concat());
+        }
+        if url.query().is_none() {
+            url.set_query(query);
+        }
+        let headers = self.headers(&url, &body).await?;
+        let request = || {
+            let mut request = reqwest::Request::new(method.clone(), url.clone());
+            (*request.headers_mut(), *request.body_mut()) = (headers.clone(), Some(body.clone().into()));
+            request
+        };
+        let answer = match self.client.ask(request()).await {
+            // A connection that was kept may have been closed just now; to ask again changes nothing.
+            Err(cause) if !cause.is_connect() => self.client.ask(request()).await,
+            answer => answer,
+        };
+        let answer = answer.map_err(|cause| failed(cause.without_url().to_string()))?;
+        if !answer.status().is_success() {
+            return Err(Failure::Status(answer.status().as_u16()));
+        }
+        let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
+        let body = body.map_err(|_| failed("its answer breaks off, or is longer than 8 MB".to_owned()))?;
+        // What serde says of a wrong answer may have a part of it.
+        serde_json::from_slice(&body.to_bytes()).map_err(|_| failed("its answer is not what it should be".to_owned()))
+    }
+
+    async fn headers(self, url: &Url, body: &[u8]) -> Result<HeaderMap, Failure> {
+        let unfit = || Failure::Service("its key cannot stand in a header".to_owned());
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        if let Some(identity) = self.identity {
+            let none = || Failure::Service(format!("the rule names no key, and {} gives no token", identity.name()));
+            let token = identity.token().await.ok_or_else(none)?;
+            let signed = Signed { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
+            token.proof.put(&signed, &mut headers).ok_or_else(unfit)?;
+            return Ok(headers);
+        }
+        let key = store::config::Secret::new(&*self.service.key).reveal();
+        let key = key.map_err(|cause| Failure::Service(format!("its key: {cause}")))?;
+        if !key.is_empty() {
+            let (name, before) = self.key;
+            let mut key = HeaderValue::from_str(&format!("{before}{key}")).map_err(|_| unfit())?;
+            key.set_sensitive(true);
+            headers.insert(HeaderName::from_static(name), key);
+        }
+        Ok(headers)
+    }
+}

@@ -1,0 +1,38 @@
+//! OpenAI's moderation, which flags harmful texts.
+//!
+//! Source: openai-python 3.76, `resources/moderations.py` and `types/moderation_create_params.py`.
+
+use super::pieces::{answers, blocking, parts};
+use super::{Failure, Line, Verdict};
+use futures_util::FutureExt;
+use serde::Deserialize;
+use serde_json::json;
+
+const PATH: &str = "/moderations";
+const MODEL: &str = "omni-moderation-latest";
+/// Bytes of one input, and inputs of one question. The SDK names no limits; these keep questions small.
+const MOST: usize = 10_000;
+const INPUTS_MAX: usize = 32;
+
+#[derive(Deserialize)]
+struct Said {
+    results: Vec<Moderation>,
+}
+
+#[derive(Deserialize)]
+struct Moderation {
+    flagged: bool,
+}
+
+pub(super) async fn ask(line: Line<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+    let each =
+        texts.iter().enumerate().flat_map(|(at, text)| parts(text, MOST).into_iter().map(move |part| (at, part)));
+    let (of, inputs): (Vec<usize>, Vec<&str>) = each.unzip();
+    let questions = inputs.chunks(INPUTS_MAX).map(|inputs| json!({ "model": MODEL, "input": inputs }));
+    let asked = questions.map(|question| async move { line.post::<Said>(PATH, &question).await }.boxed());
+    let results: Vec<Moderation> = answers(asked.collect()).await?.into_iter().flat_map(|said| said.results).collect();
+    if results.len() != inputs.len() {
+        return Err(Failure::Service("it says something of another number of texts".to_owned()));
+    }
+    Ok(blocking(texts.len(), of.into_iter().zip(results).filter(|(_, result)| result.flagged).map(|(at, _)| at)))
+}

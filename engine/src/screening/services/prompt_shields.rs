@@ -1,0 +1,43 @@
+//! Azure's Prompt Shields, which find attacks on a model in prompts and in documents.
+//!
+//! Source: <https://learn.microsoft.com/en-us/rest/api/contentsafety/text-operations/shield-prompt?view=rest-contentsafety-2024-09-01>; the sizes
+//! from <https://learn.microsoft.com/en-us/azure/ai-services/content-safety/overview#input-requirements>, 2026-12.
+
+use super::pieces::{answers, blocking, packed};
+use super::{Failure, Line, Verdict};
+use futures_util::FutureExt;
+use serde::Deserialize;
+use serde_json::json;
+
+const PATH: &str = "/contentsafety/text:shieldPrompt?api-version=2024-09-01";
+pub(super) const KEY: &str = "ocp-apim-subscription-key";
+pub(super) const SCOPE: &str = "https://cognitiveservices.azure.com/.default";
+/// Characters of a prompt, and of all documents.
+const MOST: usize = 10_000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Said {
+    user_prompt_analysis: Analysis,
+    documents_analysis: [Analysis; 1],
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Analysis {
+    attack_detected: bool,
+}
+
+pub(super) async fn ask(line: Line<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+    let pieces = packed(texts, MOST);
+    // People paste documents into prompts, and tools bring prompts: each piece is looked at as both.
+    let questions = pieces.iter().map(|piece| json!({ "userPrompt": piece.text, "documents": [piece.text] }));
+    let asked = questions.map(|question| async move { line.post::<Said>(PATH, &question).await }.boxed());
+    let said = answers(asked.collect()).await?;
+    let is_attack =
+        |said: &Said| said.user_prompt_analysis.attack_detected || said.documents_analysis[0].attack_detected;
+    Ok(blocking(
+        texts.len(),
+        pieces.iter().zip(&said).filter(|(_, said)| is_attack(said)).map(|(piece, _)| piece.first),
+    ))
+}

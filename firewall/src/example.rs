@@ -1,0 +1,80 @@
+//! A match as operators may see it, to tell false alarms: the shape of the value, and what stands beside it. No word is shown but those of a
+//! fixed list, which say what a number is and nothing of anybody.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::LazyLock;
+
+/// What is shown before a value, of it, and behind it.
+///
+/// Units: characters.
+const SHOWN: [usize; 3] = [28, 40, 12];
+
+static WORDS: LazyLock<BTreeSet<&str>> =
+    LazyLock::new(|| include_str!("example_words.txt").split_whitespace().collect());
+
+/// As `part no. [###-###-####] xx xxxxx`. `member` is the name of the member whose value the text is.
+pub fn masked(text: &str, at: Range<usize>, member: &str) -> String {
+    let line = |letter: &char| *letter != '\n';
+    let before: Vec<char> = text[..at.start].chars().rev().take(SHOWN[0]).take_while(line).collect();
+    let before: String = before.into_iter().rev().collect();
+    let behind: String = text[at.end..].chars().take(SHOWN[2]).take_while(line).collect();
+    let value: String = text[at.clone()].chars().take(SHOWN[1]).collect();
+    let cut = if value.len() < at.len() { "…" } else { "" };
+    // Of a mail address the host tells most.
+    let value = match value.rsplit_once('@') {
+        Some((who, host)) => format!("{}@{}", shape(who), known_words(host)),
+        None => shape(&value),
+    };
+    let is_alone = at.len() == text.len() && !["", "content", "text", "input"].contains(&member);
+    let before = if is_alone { member.chars().take(SHOWN[0]).chain(": ".chars()).collect() } else { before };
+    format!("{}[{value}{cut}]{}", known_words(&before).trim_start(), known_words(&behind).trim_end())
+}
+
+fn shape(text: &str) -> String {
+    let sign = |letter: char| match letter {
+        _ if letter.is_numeric() => '#',
+        _ if letter.is_uppercase() => 'X',
+        _ if letter.is_whitespace() || letter.is_control() => ' ',
+        _ if letter.is_ascii_punctuation() => letter,
+        _ => 'x',
+    };
+    text.chars().map(sign).collect()
+}
+
+/// The words of the list as they are, also within `orderId`, and the shape of all else.
+fn known_words(text: &str) -> String {
+    let (mut shown, mut rest) = (String::new(), text);
+    while let Some(first) = rest.chars().next() {
+        let mut last = first;
+        let ends = |&(_, next): &(usize, char)| {
+            let before = std::mem::replace(&mut last, next);
+            !before.is_alphabetic() || !next.is_alphabetic() || before.is_lowercase() && next.is_uppercase()
+        };
+        let word;
+        (word, rest) = rest.split_at(rest.char_indices().skip(1).find(ends).map_or(rest.len(), |(at, _)| at));
+        shown += &if WORDS.contains(&*word.to_lowercase()) { word.to_owned() } else { shape(word) };
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_example_says_what_a_value_is_and_nothing_of_anybody() {
+        for (text, value, member, expected) in [
+            ("old\nPart no. 301-255-1180-B is out", "301-255-1180", "content", "Part no. [###-###-####]-X is xxx"),
+            ("call john smith: +44 20 7946 0958", "+44 20 7946 0958", "text", "call xxxx xxxxx: [+## ## #### ####]"),
+            ("rsync deploy@web-02.example.com:", "deploy@web-02.example.com", "", "rsync [xxxxxx@web-##.example.com]:"),
+            ("test@okafor.de", "test@okafor.de", "content", "[xxxx@xxxxxx.xx]"),
+            ("5551234567", "5551234567", "orderIdOfAnn", "orderIdOfXxx: [##########]"),
+            ("山田 key", "key", "", "xx [xxx]"),
+        ] {
+            let at = text.find(value).unwrap();
+            assert_eq!(masked(text, at..at + value.len(), member), expected);
+        }
+        assert_eq!(masked(&"k".repeat(99), 0..99, ""), format!("[{}…]", "x".repeat(40)));
+    }
+}

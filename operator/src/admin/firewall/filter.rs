@@ -1,0 +1,150 @@
+//! What a request says of a filter outside, and how it is merged with what holds.
+
+use super::super::fields::Fields;
+use super::pass_or_refuse;
+use crate::error::AdminError;
+use firewall::rules::{Finds, NEW_CHARACTERS_MAX, Service, Unreadable};
+
+/// A kind of filter: the field that names one, what makes a rule of it, and how long it may take where nobody says.
+type Kind = (&'static str, fn(Service) -> Finds, u64);
+
+const KINDS: [Kind; 6] = [
+    ("guardrail", Finds::Guardrail, 1_000),
+    ("presidio", Finds::Presidio, 1_000),
+    ("names", Finds::Names, 60_000),
+    ("prompt_shields", Finds::PromptShields, 5_000),
+    ("bedrock_guardrail", Finds::BedrockGuardrail, 5_000),
+    ("openai_moderation", Finds::OpenaiModeration, 5_000),
+];
+
+/// No deadline leaves time for more.
+const NEW_CHARACTERS_MOST: u64 = 10_000_000;
+
+/// All that may be said of a filter. What is not said stays.
+pub(super) struct FilterFields {
+    /// Its address; of a guardrail of Bedrock the ARN.
+    named: Vec<(Kind, String)>,
+    settings: Settings,
+}
+
+#[derive(Default, PartialEq)]
+struct Settings {
+    url: Option<String>,
+    key: Option<String>,
+    deadline_ms: Option<u64>,
+    send_identity: Option<bool>,
+    language: Option<String>,
+    entities: Option<Vec<String>>,
+    score_percent_min: Option<u8>,
+    new_characters_max: Option<u64>,
+    beyond: Option<Unreadable>,
+    guardrail_version: Option<String>,
+}
+
+impl FilterFields {
+    pub(super) fn read(fields: &mut Fields) -> Result<Self, AdminError> {
+        let mut named = Vec::new();
+        for kind in KINDS {
+            named.extend(fields.text(kind.0)?.map(|text| (kind, text)));
+        }
+        let settings = Settings {
+            url: fields.text("service_url")?,
+            key: fields.text("service_key")?,
+            deadline_ms: fields.limit("deadline_ms")?,
+            send_identity: if fields.has("send_identity") { Some(fields.flag("send_identity")?) } else { None },
+            language: fields.text("language")?,
+            entities: if fields.has("entities") { Some(fields.texts("entities")?) } else { None },
+            score_percent_min: fields.whole("score_percent_min", 100)?.and_then(|percent| u8::try_from(percent).ok()),
+            new_characters_max: fields.whole("new_characters_max", NEW_CHARACTERS_MOST)?,
+            beyond: pass_or_refuse(fields, "beyond")?,
+            guardrail_version: fields.text("guardrail_version")?,
+        };
+        Ok(Self { named, settings })
+    }
+
+    /// Whether anything is said.
+    pub(super) fn is_given(&self) -> bool {
+        !self.named.is_empty() || self.settings != Settings::default()
+    }
+
+    /// The kinds that are named.
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &'static str> {
+        self.named.iter().map(|((kind, ..), _)| *kind)
+    }
+
+    /// Where texts go from now on, without anything else of the address.
+    pub(super) fn noted(&self) -> Option<String> {
+        let named = self.settings.url.as_ref().or(self.named.first().map(|(_, text)| text))?;
+        if named.starts_with("arn:") {
+            Some(named.clone())
+        } else {
+            Some(reqwest::Url::parse(named).ok()?.origin().ascii_serialization())
+        }
+    }
+
+    /// What a rule looks for with this said of it.
+    pub(super) fn over(mut self, before: Finds) -> Result<Finds, AdminError> {
+        let named = self.named.pop();
+        let of_before = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
+        let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(of_before) else {
+            let problem = "is needed, or `presidio`, `names` or another kind: the address of the filter";
+            return if self.is_given() { Err(AdminError::invalid("guardrail", problem)) } else { Ok(before) };
+        };
+        let kept = before.service().filter(|_| before.kind() == kind).cloned();
+        let mut service = kept.unwrap_or_else(|| Service { deadline_ms, ..Service::default() });
+        match named {
+            Some((_, arn)) if kind == "bedrock_guardrail" => {
+                let region = service.region().to_owned();
+                service.guardrail = arn;
+                if service.region() != region {
+                    service.url = format!("https://bedrock-runtime.{}.amazonaws.com", service.region());
+                }
+            }
+            Some((_, url)) => service.url = url,
+            None => {}
+        }
+        self.settings.over(kind, &mut service)?;
+        Ok(make(service))
+    }
+}
+
+impl Settings {
+    fn over(self, kind: &str, service: &mut Service) -> Result<(), AdminError> {
+        let only = [
+            ("new_characters_max", self.new_characters_max.is_some(), "names"),
+            ("beyond", self.beyond.is_some(), "names"),
+            ("guardrail_version", self.guardrail_version.is_some(), "bedrock_guardrail"),
+        ];
+        if let Some((field, _, of)) = only.into_iter().find(|(_, is_given, of)| *is_given && *of != kind) {
+            return Err(AdminError::invalid(field, format!("is said of `{of}` only")));
+        }
+        let text =
+            |given: Option<String>, before: &mut String| *before = given.unwrap_or_else(|| std::mem::take(before));
+        text(self.url, &mut service.url);
+        text(self.key, &mut service.key);
+        text(self.language, &mut service.language);
+        text(self.guardrail_version, &mut service.guardrail_version);
+        service.deadline_ms = self.deadline_ms.unwrap_or(service.deadline_ms);
+        service.send_identity = self.send_identity.unwrap_or(service.send_identity);
+        service.entities = self.entities.unwrap_or_else(|| std::mem::take(&mut service.entities));
+        service.score_percent_min = self.score_percent_min.unwrap_or(service.score_percent_min);
+        match kind {
+            "names" => {
+                service.new_characters_max =
+                    self.new_characters_max.or(service.new_characters_max).or(Some(NEW_CHARACTERS_MAX));
+                service.beyond = self.beyond.or(service.beyond).or(Some(Unreadable::Refuse));
+            }
+            "bedrock_guardrail" if service.guardrail_version.is_empty() => {
+                service.guardrail_version = "DRAFT".to_owned()
+            }
+            "openai_moderation" if service.key.is_empty() => {
+                return Err(AdminError::invalid(
+                    "service_key",
+                    "is needed, as env:OPENAI_API_KEY (`--service-key` of the command)",
+                ));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! Filters outside as operators set them. `tokligence-names` itself is tried by `names/Makefile`.
+
+use crate::command::{done, gateway, said};
+use crate::rig::{app, client_with};
+use reqwest::Method;
+use serde_json::{Value, json};
+use support::client::chat_body;
+use support::{Hook, TestApp};
+
+async fn rule(app: &TestApp, name: &str) -> Value {
+    let rules = app.client.admin(Method::GET, "/firewall", None).await.unwrap().1;
+    rules["rules"].as_array().unwrap().iter().find(|rule| rule["name"] == name).unwrap().clone()
+}
+
+#[tokio::test]
+async fn names_are_looked_for_only_where_they_were_asked_for() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    // It answers, and not as the program does.
+    let other = Hook::start(&[]).await.unwrap();
+    done(&app.gateway, &["team", "create", "--name", "clinic"]).await;
+    let clinic = client_with(&app, json!({ "name": "ward", "team": "clinic" })).await;
+    let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", &other.url()]).await;
+    for words in
+        ["names: disabled, monitor for team clinic", "start `tokligence-names`", "beyond 150000 new characters"]
+    {
+        assert!(said(&set).contains(words), "{}", said(&set));
+    }
+    done(&app.gateway, &["firewall", "set", "all", "redact"]).await;
+    done(&app.gateway, &["firewall", "set", "all", "redact", "--team", "clinic"]).await;
+    let body = chat_body("m", "Ann Lee", 20);
+    assert_eq!((app.client.chat(&body).await.unwrap().status, clinic.chat(&body).await.unwrap().status), (200, 503));
+}
+
+#[tokio::test]
+async fn the_guards_of_clouds_are_set_by_name_and_what_is_wrong_is_said() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let arn = "arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123";
+    // They are disabled, and nothing is asked.
+    let set =
+        async |args: &[&str]| gateway(&app.gateway, &[&["firewall", "set", "guard", "disabled"], args].concat()).await;
+    for (args, words) in [
+        (&["--bedrock-guardrail", "abc123"][..], "by its ARN"),
+        (&["--bedrock-guardrail", arn, "--guardrail-version", "../1"], "a number, or DRAFT"),
+        (&["--openai-moderation"], "env:OPENAI_API_KEY"),
+        (&["--prompt-shields", "https://a.example", "--beyond", "pass"], "is said of `names` only"),
+        (&["--prompt-shields", "https://a.example", "--names"], "have a rule for each"),
+        (&["--names", "--entity", "PERSONS"], "some of PERSON, LOCATION"),
+    ] {
+        let ran = set(args).await;
+        assert!(!ran.status.success() && said(&ran).contains(words), "{args:?}: {}", said(&ran));
+    }
+    for (args, kind, url) in [
+        (&["--bedrock-guardrail", arn][..], "bedrock_guardrail", "https://bedrock-runtime.eu-central-1.amazonaws.com"),
+        (&["--service-url", "https://private.example"], "bedrock_guardrail", "https://private.example"),
+        (&["--openai-moderation", "--service-key", "env:KEY"], "openai_moderation", "https://api.openai.com/v1"),
+        (&["--prompt-shields", "https://a.example"], "prompt_shields", "https://a.example"),
+    ] {
+        assert!(set(args).await.status.success(), "{args:?}");
+        let rule = rule(&app, "guard").await;
+        assert_eq!(json!([rule["kind"], rule["service"]["url"], rule["looks_at"]]), json!([kind, url, "requests"]));
+    }
+    assert_eq!(rule(&app, "guard").await["service"]["key"], "", "the key of one service goes to no other");
+}
