@@ -11,6 +11,7 @@ mod damage;
 mod device;
 mod door;
 mod find;
+mod firewall;
 mod frame;
 mod ledger;
 mod live;
@@ -144,6 +145,7 @@ pub(crate) async fn page(view: &View) -> Result<Page, Refused> {
         ["requests", "advice"] => Ok(preview::advice(view).await),
         ["requests", "damage"] => Ok(damage::page(view).await),
         ["requests", id] => Ok(requests::one(view, id).await),
+        ["firewall"] => Ok(firewall::page(view).await),
         ["changes"] => Ok(changes::page(view).await),
         ["changes", "ledger"] => Ok(ledger::page(view).await),
         ["playground"] => Ok(playground::page(view).await),

@@ -16,12 +16,13 @@ pub(crate) struct View {
 }
 
 /// The pages, as the menu has them.
-const MENU: [(&str, &str); 8] = [
+const MENU: [(&str, &str); 9] = [
     ("", "Now"),
     ("people", "People and keys"),
     ("models", "Models"),
     ("money", "Money"),
     ("requests", "Requests"),
+    ("firewall", "Firewall"),
     ("changes", "Changes and cluster"),
     ("playground", "Playground"),
     ("me", "Me"),

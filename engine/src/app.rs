@@ -181,7 +181,7 @@ impl App {
                 circuits: parts.circuits,
                 mode: config.routing.work_mode,
             },
-            firewall_services: Arc::new(Services::new(client.clone())),
+            firewall_services: Arc::new(Services::new(client.clone(), config.cloud_variables.clone())),
             client,
             held_back: HeldBack::default(),
             marketplace: parts.marketplace,

@@ -54,6 +54,11 @@ impl CloudIdentities {
     }
 }
 
+/// This machine itself at a cloud, for what is no target.
+pub(crate) fn machine(auth: Auth, within: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
+    Arc::new(CloudIdentity::new(Wanted { auth, role: String::new(), within: within.to_owned() }, variables.clone()))
+}
+
 /// Asks for a token.
 ///
 /// # Errors

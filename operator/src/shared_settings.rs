@@ -115,6 +115,9 @@ impl raft::Settings for SharedSettings {
         if let Some(name) = peers::asked(&message, refusals::ASKED).map(str::to_owned) {
             return Box::pin(async move { Ok(refusals::answer(&self.app, &name).await) });
         }
+        if let Some(name) = peers::asked(&message, crate::rule_documents::EXAMPLES).map(str::to_owned) {
+            return Box::pin(async move { Ok(peers::answer(&name, &self.app.firewall.examples.all())) });
+        }
         if peers::asked(&message, activity::ASKED).is_some() {
             return Box::pin(async move { Ok(peers::answer(activity::ASKED, &activity::here(&self.app).await)) });
         }

@@ -456,3 +456,20 @@ async fn one_sign_in_holds_on_every_node_and_a_node_is_drained_and_taken_back() 
     assert_eq!(second.post("/console/call", &back, "same-origin").await.status(), 303);
     until(async || !changes().await.contains("Take part again")).await;
 }
+
+#[tokio::test]
+async fn the_firewall_is_set_and_its_findings_are_seen_in_the_console() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let admin = signed_in(&app).await;
+    for fields in [
+        &[("_call", "put /firewall/rules/*"), ("_of", "all"), ("mode", "monitor"), ("for", ""), ("allow:texts", "")][..],
+        &[("_call", "put /firewall/settings"), ("coding_agent", "model:m")],
+    ] {
+        assert_eq!(admin.post("/console/call", fields, "same-origin").await.status(), 303);
+    }
+    app.client.chat(&support::client::chat_body("m", "mail ann@example.com", 20)).await.unwrap();
+    let page = admin.get("/console/firewall?by=key").await.1;
+    for words in ["monitor for everybody", "mail [xxx@example.com]", "model m"] {
+        assert!(page.contains(words), "{words}: {page}");
+    }
+}

@@ -65,6 +65,18 @@ impl Client {
         }
     }
 
+    /// Who this machine is at a cloud, with a token that is renewed from now on.
+    pub(crate) fn identity_of_machine(
+        &self,
+        auth: store::config::Auth,
+        within: &str,
+        variables: &store::config::CloudVariables,
+    ) -> std::sync::Arc<crate::cloud::CloudIdentity> {
+        let identity = crate::cloud::machine(auth, within, variables);
+        identity.keep_fresh(|| self.lines.for_tokens());
+        identity
+    }
+
     /// Waits for the first token of a target that needs one.
     ///
     /// # Errors

@@ -77,7 +77,7 @@ pub(super) fn routes() -> Vec<Route> {
         ("rates", Objects),
         ("from", Text),
     ];
-    const RULE: [(&str, Kind); 17] = [
+    const RULE: [(&str, Kind); 25] = [
         ("for", Text),
         ("mode", Text),
         ("pattern", Text),
@@ -85,6 +85,14 @@ pub(super) fn routes() -> Vec<Route> {
         ("words", Texts),
         ("guardrail", Text),
         ("presidio", Text),
+        ("names", Text),
+        ("prompt_shields", Text),
+        ("bedrock_guardrail", Text),
+        ("openai_moderation", Text),
+        ("guardrail_version", Text),
+        ("service_url", Text),
+        ("new_characters_max", Whole),
+        ("beyond", Text),
         ("service_key", Text),
         ("deadline_ms", Whole),
         ("send_identity", Flag),
@@ -397,7 +405,13 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .noted(),
         route("put", "/firewall/settings", "set what concerns all rules", put(firewall::settings))
-            .body(&[("unreadable", Text), ("trusted_tools", Texts), version])
+            .body(&[
+                ("unreadable", Text),
+                ("trusted_tools", Texts),
+                ("coding_agent", Text),
+                ("no_coding_agent", Text),
+                version,
+            ])
             .noted(),
         route("post", "/firewall/undo", "go back to the rules before the last change", post(firewall::undo))
             .body(&[version])

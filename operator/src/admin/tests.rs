@@ -375,6 +375,7 @@ async fn what_the_firewall_found_is_shown_by_rule_and_mode() {
             { "rule": "card", "monitor": count(1, 1), "redact": count(0, 0), "enforce": count(0, 0) },
             { "rule": "email", "monitor": count(0, 0), "redact": count(2, 5), "enforce": count(0, 0) },
         ],
+        "examples": [], "silent_nodes": [],
     });
     assert_eq!((status, shown), (200, expected));
     let (_, shown) = fixture.get("/firewall/stats?until=2026-09-21T14:59:00Z").await;
