@@ -60,12 +60,12 @@ class Words(NlpEngine):
         return ["en"]
 
 
-def recognizers():
+def recognizers(is_wanted=KINDS.__contains__):
     for name, kind in inspect.getmembers(predefined_recognizers, inspect.isclass):
         if "supported_language" not in inspect.signature(kind).parameters or ".ner" in kind.__module__ or ".third" in kind.__module__:
             continue
         made = kind(supported_language="en")
-        if KINDS.keys() & set(made.supported_entities):
+        if any(map(is_wanted, made.supported_entities)):
             yield made
 
 

@@ -1,4 +1,4 @@
-//! Holds the rules against the sample in `tests/firewall`, and the result against `docs/firewall-precision.md`.
+//! Holds the rules against the samples in `tests/firewall`, and the result against `docs/firewall-precision.md`.
 
 use super::all;
 use crate::rules::{For, Mode, Rule, RuleSet, Whose};
@@ -100,5 +100,45 @@ fn rules_are_as_precise_as_their_page_states() {
         assert_eq!(labels, count.labels, "{kind}: the sample is another one than the page's");
         assert!(count.right * 100 >= precision * count.findings, "{kind}: precision is below {precision} %: {count:?}");
         assert!(count.found * 100 >= recall * count.labels, "{kind}: recall is below {recall} %: {count:?}");
+    }
+}
+
+#[test]
+fn in_documents_they_are_as_precise_as_the_page_states() {
+    let samples: Vec<Sample> =
+        read("tests/firewall/documents.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut count = Count::default();
+    for (sample, findings) in samples.iter().zip(findings(&samples)) {
+        // The other kinds are those of `tokligence-names`.
+        for label in sample.labels.iter().filter(|label| super::find(&label.rule).is_some()) {
+            count.labels += 1;
+            count.found +=
+                u32::from(findings.iter().any(|one| one.rule == label.rule && covers(&sample.text, one, label)));
+        }
+        for one in findings {
+            let touches = |label: &Mark| label.rule == one.rule && label.start < one.end && one.start < label.end;
+            count.findings += 1;
+            count.right += u32::from(sample.labels.iter().any(touches));
+        }
+    }
+    let page = read("docs/firewall-precision.md");
+    let row = page.lines().find(|line| line.starts_with("| all together |")).unwrap();
+    let cells: Vec<u32> = row.split('|').filter_map(|cell| cell.trim().trim_end_matches(" %").parse().ok()).collect();
+    assert!(samples.len() >= 600 && cells[0] == count.labels, "the documents are others than the page's");
+    assert!(
+        count.right * 100 >= cells[1] * count.findings && count.found * 100 >= cells[2] * count.labels,
+        "{count:?}"
+    );
+}
+
+#[test]
+fn a_private_key_is_found_in_a_file_that_is_read_with_the_numbers_of_its_lines() {
+    for sign in ["\t", "→", ":"] {
+        let lines =
+            ["-----BEGIN PRIVATE KEY-----", &"MIIEvQIBADANBgkq".repeat(4), "hkiG9w0B", "-----END PRIVATE KEY-----"];
+        let text: String = (8..).zip(lines).map(|(number, line)| format!("{number:>6}{sign}  {line}\n")).collect();
+        let end = text.chars().count() - 1;
+        let found = findings(&[Sample { text, labels: Vec::new() }]);
+        assert_eq!(found, [[Mark { rule: "private_key".to_owned(), start: 9, end }]], "{sign}");
     }
 }

@@ -1,0 +1,16 @@
+# Measures the firewall. Needs Python, the model hub, and Linux for processor times.
+CARGO ?= cargo
+ROOT := ../..
+# A Python that has presidio-analyzer, transformers and torch already; and spaCy's xx_ent_wiki_sm, if that is to be measured.
+PYTHON ?=
+
+.PHONY: documents
+documents: ## writes the tables of docs/firewall-precision.md anew that are about documents.jsonl
+	cd $(ROOT) && $(CARGO) build --quiet -p tokligence-firewall --example findings
+	$(MAKE) -C $(ROOT)/names build
+	@set -e; python="$(PYTHON)"; \
+	if [ -z "$$python" ]; then \
+		dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; python3 -m venv "$$dir"; python=$$dir/bin/python; \
+		"$$python" -m pip install --quiet --disable-pip-version-check presidio-analyzer==2.2.366 transformers torch; \
+	fi; \
+	PYTHONDONTWRITEBYTECODE=1 "$$python" documents.py $(ROOT)/target/debug/examples/findings $(ROOT)/names/target/release/tokligence-names
