@@ -63,9 +63,9 @@ def letters(*languages):
 
 
 def timed(find):
-    """How long 6,000 characters take, in English and in German and Dutch, by the clock and of the processor."""
+    """How long 6,000 characters take, in English and in German and French, by the clock and of the processor."""
     cells = []
-    for text in (letters("en"), letters("de", "nl")):
+    for text in (letters("en"), letters("de", "fr")):
         began = time.monotonic()
         _, used = find([text])
         cells.append(f"{time.monotonic() - began:.2f} s ({used:.2f})")
@@ -116,7 +116,7 @@ def tables(findings, program):
     yield ["people and places in", *BESIDE], [
         beside(name, count_names, names, OF_MODEL, lambda piece: piece["language"] == language) for language, name in LANGUAGES.items()
     ]
-    yield ["model", "English, code: precision / recall", "other languages", "processor time for 1,000 characters", "6,000 in English", "in German and Dutch"], rows
+    yield ["model", "English, code: precision / recall", "other languages", "processor time for 1,000 characters", "6,000 in English", "in German and French"], rows
     rows = []
     for form, name in FORMS.items():
         is_it = lambda piece: piece["form"] == form  # noqa: E731
