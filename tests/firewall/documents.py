@@ -88,7 +88,7 @@ def models(program):
         with finders.names(*start) as served:
             found[model, precision] = finders.ask_names(served, TEXTS)
         rows.append(of_model(f"`{model}`, {precision}", found[model, precision], times))
-    for model in (SMALL, LARGE, MANY_LANGUAGES):
+    for model in (SMALL, MANY_LANGUAGES):
         if model == MANY_LANGUAGES and not importlib.util.find_spec(model):
             rows.append([f"Presidio with `{model}`", "not installed", "-", "-", "-", "-"])
             continue

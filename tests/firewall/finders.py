@@ -9,6 +9,10 @@ import subprocess
 import time
 import urllib.request
 
+# Threads of PyTorch that wait for each other would count as work. It reads this when it is imported.
+os.environ["OMP_WAIT_POLICY"] = "PASSIVE"
+os.environ["KMP_BLOCKTIME"] = "0"
+
 import presidio_findings
 from presidio_analyzer import AnalyzerEngine, RecognizerRegistry
 
