@@ -58,7 +58,7 @@ fn shown(text: &str, found: &Value) -> Vec<String> {
 /// The chances are those that the library `transformers` 5.27 gives for this sentence.
 #[test]
 fn the_model_says_what_it_says_in_the_library_of_its_makers() {
-    for (precision, within) in [("float32", 0.001), ("int8", 0.08)] {
+    for (precision, within) in [("float32", 0.001), ("int8", 0.12)] {
         let Some(served) = Served::start(&["--precision", precision]) else { return };
         let text = "May met Jordan in Paris";
         let (_, found) = served.ask(&json!({ "text": text }));

@@ -19,7 +19,7 @@ async fn names_are_looked_for_only_where_they_were_asked_for() {
     let other = Hook::start(&[]).await.unwrap();
     done(&app.gateway, &["team", "create", "--name", "clinic"]).await;
     let clinic = client_with(&app, json!({ "name": "ward", "team": "clinic" })).await;
-    let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", &other.url()]).await;
+    let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", other.url()]).await;
     for words in
         ["names: disabled, monitor for team clinic", "start `tokligence-names`", "beyond 150000 new characters"]
     {
