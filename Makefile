@@ -9,7 +9,7 @@ NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -116,6 +116,9 @@ frameworks: ## LangChain, Vercel's AI SDK and other client libraries against the
 kinds: ## pictures, speech, reranking and more by the official SDKs and Open WebUI, in front of small real models (skipped without uv)
 	@CARGO="$(CARGO)" sh tests/kinds/run.sh
 
+names: ## the lints and tests of tokligence-names, with its real model (skipped where the model hub cannot be reached)
+	@$(MAKE) --no-print-directory -C names check
+
 sdk: ## the official OpenAI, Anthropic and Google Python SDKs against the gateway (skipped when pip cannot reach its registry)
 	@CARGO="$(CARGO)" sh tests/sdk/run.sh
 
@@ -141,13 +144,16 @@ pictures: ## take pictures of the console from a running gateway; the docs show 
 
 fmt: ## format the code
 	$(CARGO) fmt --all
+	cd names && $(CARGO) fmt
 
 fmt-check: ## fail when the code is not formatted
 	$(CARGO) fmt --all --check
+	cd names && $(CARGO) fmt --check
 
 clippy: ## lint everything, warnings denied
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) clippy -p tokligence-node --features sabotage -- -D warnings
+	cd names && $(CARGO) clippy --locked --all-targets -- -D warnings
 
 deny: ## check bans, licences and sources; advisories when their database can be reached
 	@$(CARGO) deny --version >/dev/null 2>&1 || { echo "make deny needs cargo-deny: cargo install --locked cargo-deny"; exit 1; }

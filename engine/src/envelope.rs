@@ -357,7 +357,8 @@ mod tests {
         assert_eq!(told["code"], "rate_limit_exceeded");
         assert_eq!(
             told["message"],
-            "what is left of the budget of your team is held by requests that run; try again in 1.000 s"
+            "what is left of the budget of your team is held by requests that run; try again in 1.000 s \
+             (request req_00000000000000000000000000000000)"
         );
     }
 

@@ -19,12 +19,13 @@ pub(super) struct Reload {
 impl Reload {
     /// Begins with what the node was started with.
     pub(super) fn new(files: FileArgs, config: Config) -> Self {
-        Self { files, text: String::new(), config }
+        // Read before the node serves: a change that is made at once is one, too.
+        let unread = Self { files, text: String::new(), config };
+        Self { text: unread.read().unwrap_or_default(), ..unread }
     }
 
     /// Follows, as long as the process lives.
     pub(super) async fn follow(mut self, admin: Admin) {
-        self.text = self.read().unwrap_or_default();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             let Some(text) = self.read().filter(|text| *text != self.text) else { continue };

@@ -94,6 +94,11 @@ impl<'a> Call<'a> {
         Self { method: Method::PUT, body: Some(json(body)), ..Self::get(path) }
     }
 
+    /// Whether it may change something; a preview is posted, and does not.
+    fn writes(&self) -> bool {
+        self.method != Method::GET && self.path != ["preview"]
+    }
+
     /// Goes over many usage rows.
     pub(super) fn patient(self) -> Self {
         Self { patience: Duration::from_secs(600), ..self }
@@ -192,12 +197,13 @@ impl Client {
 
     /// Calls, and reads the answer as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, Failure> {
-        let (writes, path) = (call.method != Method::GET, call.path);
-        let answer = tokio::time::timeout(self.timeout.max(call.patience), async {
+        let (writes, path) = (call.writes(), call.path);
+        let within = self.timeout.max(call.patience);
+        let answer = tokio::time::timeout(within, async {
             let answer = self.send(call).await?;
             answer.bytes().await.map_err(|error| broken_off(writes, &error))
         });
-        let body = match answer.await.unwrap_or_else(|_| Err(self.timed_out(writes))) {
+        let body = match answer.await.unwrap_or_else(|_| Err(timed_out(within, writes))) {
             Err(Failure::Refused(said)) if said.ends_with(" not found") => {
                 return Err(Failure::Refused(Box::pin(self.not_found(path, said)).await));
             }
@@ -232,7 +238,7 @@ impl Client {
     /// Calls, and leaves the body to be read in pieces.
     pub(super) async fn stream(&self, call: Call<'_>) -> Result<Response, Failure> {
         let answer = tokio::time::timeout(self.timeout, self.send(call)).await;
-        answer.unwrap_or_else(|_| Err(self.timed_out(false)))
+        answer.unwrap_or_else(|_| Err(timed_out(self.timeout, false)))
     }
 
     /// The metrics of every endpoint that was named; without a text where none came.
@@ -283,7 +289,7 @@ impl Client {
                     unavailable.get_or_insert(failure);
                 }
                 Err(error) if error.is_connect() => last = root(&error),
-                Err(error) => return Err(broken_off(call.method != Method::GET, &error)),
+                Err(error) => return Err(broken_off(call.writes(), &error)),
             }
         }
         if let Some(failure) = unavailable {
@@ -292,14 +298,14 @@ impl Client {
         let shown = self.endpoints.shown();
         Err(Failure::Unreachable(format!("no gateway at {shown} ({last}); is it running? --endpoint names another")))
     }
+}
 
-    fn timed_out(&self, writes: bool) -> Failure {
-        let said = format!("no answer within {}", humantime::format_duration(self.timeout));
-        if writes {
-            return Failure::OutcomeUnknown(format!("{said}; look before you try again"));
-        }
-        Failure::Unreachable(format!("{said}; --timeout waits longer"))
+fn timed_out(after: Duration, writes: bool) -> Failure {
+    let said = format!("no answer within {}", humantime::format_duration(after));
+    if writes {
+        return Failure::OutcomeUnknown(format!("{said}; look before you try again"));
     }
+    Failure::Unreachable(format!("{said}; --timeout waits longer"))
 }
 
 fn broken_off(writes: bool, error: &reqwest::Error) -> Failure {

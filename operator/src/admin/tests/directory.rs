@@ -280,8 +280,8 @@ async fn every_change_is_noted_once_with_who_made_it() {
     }
     // A change that notes itself is tried here; all others are noted by the table.
     let own = table::routes().into_iter().filter(|route| route.noted == crate::admin::route::AuditRule::ByItself);
-    // Updates of prices need a catalogue, and are noted by the import of prices.
-    for route in own.filter(|route| route.path != "/price-updates") {
+    // Updates of prices need a catalogue, and are noted by the import of prices. A repair needs calls: `tests/it/decisions.rs` has it.
+    for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {
         let name = format!("{} {}", route.method, route.path);
         assert!(tried.contains(name.as_str()), "{name}");
     }

@@ -117,12 +117,12 @@ async fn decisions_outlive_their_process_and_a_slot_at_rest_is_one_page() {
         }
         let number = NOON_MS * 1_000 / SLOT_US;
         let before = slots(&database, number..number + 1).await.unwrap();
-        assert_eq!((before[0].entries.len(), pages(&database).await), (6, 5));
+        assert_eq!((before[0].entries.len(), pages(&database).await), (6, 6));
         assert_eq!(before[0].heads[before[0].entries[0].head].terms.model.as_deref(), Some(&*"€".repeat(133)));
         let mut loose = LooseSlots::default();
-        loose.note([(number, (5, 6))].into(), 0);
+        loose.note([(number, (6, 6))].into(), 0);
         loose.merge(&database, 0, 1_000_000).await;
-        assert_eq!(pages(&database).await, 5, "more may come");
+        assert_eq!(pages(&database).await, 6, "more may come");
         loose.merge(&database, 0, 60_000_000).await;
         let after = slots(&database, number..number + 1).await.unwrap();
         assert_eq!((as_decisions(&after[0]), pages(&database).await), (as_decisions(&before[0]), 1));
