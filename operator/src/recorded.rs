@@ -29,10 +29,15 @@ impl RecordedTime {
         self.sizes.front().map(|first| first.number * SLOT_US)
     }
 
+    /// How many entries are still to be read.
+    pub(crate) fn entries(&self) -> u64 {
+        self.sizes.iter().map(|size| size.entries).sum()
+    }
+
     /// Leaves out the slots that are farthest from a moment until there are so many entries at the most; whether it left any out.
     pub(crate) fn keep_near(&mut self, wall_us: u64, most: u64) -> bool {
         let (number, count) = (wall_us / SLOT_US, self.sizes.len());
-        let mut entries: u64 = self.sizes.iter().map(|size| size.entries).sum();
+        let mut entries = self.entries();
         while entries > most && self.sizes.len() > 1 {
             let far = |size: Option<&SlotSize>| size.map(|size| size.number.abs_diff(number));
             let is_first = far(self.sizes.front()) >= far(self.sizes.back());

@@ -23,6 +23,10 @@ use used_before::UsedBefores;
 /// So long before the time that is asked about, requests fill the queues of pools as they did.
 const BEFORE_US: u64 = 120_000_000;
 
+/// More entries than these are decided in steps of so long: each message between node and leader would take 30 µs for every request.
+const EXACT_MAX: u64 = 1_000_000;
+const STEP_US: u64 = 100_000;
+
 /// Replays that run at a node at once, and how long a further one waits.
 const RUNNING_MAX: usize = 2;
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -39,6 +43,8 @@ pub(crate) struct Replays {
 pub(crate) struct Outcome {
     /// The time that it is of: it begins with the first record.
     pub(crate) time: Range<u64>,
+    /// In which steps it went; 0: in none.
+    pub(crate) step_us: u64,
     /// What really happened.
     pub(crate) recorded: Recorded,
     /// What happens under each set of limits.
@@ -80,7 +86,8 @@ impl Replays {
         records.keep_near(time.end, most);
         let begins_us = records.begins_us().unwrap_or(time.start);
         let time = time.start.max(begins_us).min(time.end)..time.end;
-        let lanes = scenarios.iter().map(|scenario| Lane::start(today, scenario, begins_us));
+        let step_us = if records.entries() > EXACT_MAX { STEP_US } else { 0 };
+        let lanes = scenarios.iter().map(|scenario| Lane::start(today, scenario, begins_us, step_us));
         let mut lanes = lanes.collect::<Result<Vec<_>, _>>()?;
         let mut tenants = Tenants::new(&self.app.identity);
         let mut used = UsedBefores::new(&self.app.identity, &self.quotas, time.start);
@@ -107,15 +114,15 @@ impl Replays {
         for end in lanes.into_iter().map(|lane| lane.end).collect::<Vec<_>>() {
             replayed.push(end.await.map_err(broken)?);
         }
-        Ok(Outcome { time, recorded: arrivals.end(), replayed })
+        Ok(Outcome { time, step_us, recorded: arrivals.end(), replayed })
     }
 }
 
 impl<'a> Lane<'a> {
     /// Begins a run on a thread of its own, which ends when nobody feeds it any more.
-    fn start(today: &Today, scenario: &'a Scenario, begins_us: u64) -> Result<Self, AdminError> {
+    fn start(today: &Today, scenario: &'a Scenario, begins_us: u64, step_us: u64) -> Result<Self, AdminError> {
         let ((work, mut batches), (done, end)) = (mpsc::channel::<(Vec<Party>, Arc<Batch>)>(2), oneshot::channel());
-        let (setup, is_watched) = (today.setup(scenario), scenario.is_watched);
+        let (setup, is_watched) = (today.setup(scenario, step_us), scenario.is_watched);
         let decide = move || {
             // Requests go first. Elsewhere than on Linux this would be said of the whole process.
             if cfg!(target_os = "linux") {

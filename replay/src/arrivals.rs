@@ -1,18 +1,14 @@
 //! From recorded decisions to requests that ask again, in the order of time; and what really became of them.
 
 use crate::guess::{Asked, ByPrompt, Usual};
+use crate::rounds::Rounds;
 use crate::tally::Tally;
-use ledger::model::Spend;
+use ledger::model::{Dimension, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use store::usage::decisions::{End, Entry, Head, SLOT_US, Size, Slot, Waited, Who};
 
-/// How long a round of the leader takes until records say so, and the most that they are believed.
-const ROUND_US: u64 = 2_000;
-const ROUND_US_MAX: u64 = 50_000;
-/// So many rounds say what is usual.
-const ROUNDS_MIN: usize = 20;
 /// So many calls of a stream say more of it than those of its whole model.
 const CALLS_MIN: f64 = 10.0;
 
@@ -91,8 +87,7 @@ pub struct Arrivals {
     usual: Vec<(Usual, usize)>,
     pools: HashMap<Arc<str>, usize>,
     usual_of_pools: Vec<(Usual, ByPrompt)>,
-    rounds_us: Vec<u64>,
-    round_us: u64,
+    rounds: Rounds,
     /// Tries that ask after the slots that were read.
     later: Vec<Arrival>,
 }
@@ -107,8 +102,7 @@ impl Arrivals {
             usual: Vec::new(),
             pools: HashMap::new(),
             usual_of_pools: Vec::new(),
-            rounds_us: Vec::new(),
-            round_us: ROUND_US,
+            rounds: Rounds::default(),
             later: Vec::new(),
         }
     }
@@ -125,12 +119,7 @@ impl Arrivals {
         arrivals.sort_by_cached_key(|arrival| arrival.at_us);
         let end_us = slots.last().map_or(u64::MAX, |slot| slot.begins_us() + SLOT_US);
         self.later = arrivals.split_off(arrivals.partition_point(|arrival| arrival.at_us < end_us));
-        if self.rounds_us.len() >= ROUNDS_MIN {
-            let middle = self.rounds_us.len() / 2;
-            self.round_us = (*self.rounds_us.select_nth_unstable(middle).1).min(ROUND_US_MAX);
-            self.rounds_us.clear();
-        }
-        Batch { arrivals, round_us: self.round_us }
+        Batch { arrivals, round_us: self.rounds.usual_us() }
     }
 
     /// What really happened.
@@ -202,9 +191,16 @@ impl Arrivals {
     ) {
         let (facts, terms, is_inside) = (&entry.facts, &head.terms, self.inside.contains(&entry.at_us));
         if facts.wait.for_what == Waited::Leader {
-            self.rounds_us.push(facts.wait.us);
+            self.rounds.waits_us.push(facts.wait.us);
         }
         let (own, pool) = &self.usual[stream];
+        if let End::Called(called) = facts.end {
+            let went_us = entry.at_us.saturating_add(facts.wait.us);
+            self.rounds.ends.push((*pool, went_us.saturating_add(called.took_us)));
+            if head.limit.as_ref().is_some_and(|limit| limit.dimension() == Dimension::Concurrent) {
+                self.rounds.grants.push((*pool, went_us));
+            }
+        }
         let (of_pool, by_prompt) = &self.usual_of_pools[*pool];
         let usual = if own.knows(CALLS_MIN) { own } else { of_pool };
         let (used, took_us) = match facts.end {

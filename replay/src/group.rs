@@ -37,6 +37,8 @@ pub struct Setup {
     pub rules: Vec<(TimeRule, Hours)>,
     /// By which quotas begin anew.
     pub calendar: Calendar,
+    /// Node and leader talk only so often, since their messages are most of the work; 0: as often as they do.
+    pub step_us: u64,
 }
 
 /// The group. Its times are those of the wall clock of the records.
@@ -53,8 +55,11 @@ pub(crate) struct Group {
     pub(crate) round_us: u64,
     /// Messages that the leader has not taken up.
     contacts: Vec<Contact>,
-    /// The replies of the round in flight, which come at `free_us`.
+    /// The replies of the round in flight, and when they come.
     replies: Vec<Reply>,
+    replied_us: u64,
+    /// Until when the node sends nothing, where the run goes in steps.
+    silent_us: u64,
     /// From when on the leader may begin a round.
     free_us: u64,
     /// When a round is due without any message.
@@ -79,6 +84,8 @@ impl Group {
             round_us: 0,
             contacts: Vec::new(),
             replies: Vec::new(),
+            replied_us: 0,
+            silent_us: 0,
             free_us: 0,
             wake_us: u64::MAX,
             look_us: u64::MAX,
@@ -128,9 +135,9 @@ impl Group {
 
     /// When the next thing happens by itself.
     pub(crate) fn next_us(&self) -> u64 {
-        let is_due = !self.replies.is_empty() || !self.contacts.is_empty();
-        let round_us = if is_due { self.free_us } else { self.wake_us.max(self.free_us) };
-        round_us.min(self.look_us).min(self.minute_us)
+        let round_us = if self.contacts.is_empty() { self.wake_us.max(self.free_us) } else { self.free_us };
+        let replied_us = if self.replies.is_empty() { u64::MAX } else { self.replied_us };
+        round_us.min(replied_us).min(self.look_us.max(self.silent_us)).min(self.minute_us)
     }
 
     /// Does what is due now; gives the leader's decisions on requests that wait.
@@ -139,13 +146,13 @@ impl Group {
             self.look_at_calendar();
         }
         let (now, mut decided) = (self.boot(), Vec::new());
-        if self.now_us >= self.free_us && !self.replies.is_empty() {
+        if self.now_us >= self.replied_us && !self.replies.is_empty() {
             for reply in std::mem::take(&mut self.replies) {
                 decided.extend(self.holder.reply(now, &reply));
             }
             self.send();
         }
-        if self.now_us >= self.look_us {
+        if self.now_us >= self.look_us.max(self.silent_us) {
             self.contacts.extend(self.holder.contact(now));
             let rest_us = self.holder.due(now).map(|due| due.0.saturating_sub(now.0).max(LOOK_US));
             self.look_us = rest_us.map_or(u64::MAX, |rest_us| self.now_us + rest_us);
@@ -158,7 +165,9 @@ impl Group {
 
     /// Sends what has become urgent at the node; to be called after all work on the lease holder.
     pub(crate) fn send(&mut self) {
-        if self.holder.is_urgent() {
+        if self.now_us < self.silent_us {
+            self.look_us = self.look_us.min(self.silent_us);
+        } else if self.holder.is_urgent() {
             self.contacts.extend(self.holder.contact(self.boot()));
         }
         self.look_us = self.look_us.min(self.now_us + REST_US_MAX);
@@ -171,7 +180,8 @@ impl Group {
         if !plan.ops.is_empty() {
             let applied = self.apply(std::mem::take(&mut plan.ops));
             self.replies = self.policy.finish(&self.state, plan, &applied);
-            self.free_us = self.now_us + self.round_us.max(1);
+            (self.replied_us, self.silent_us) = (self.now_us + self.round_us.max(1), self.now_us + self.setup.step_us);
+            self.free_us = self.replied_us.max(self.silent_us);
         }
         let wake = self.policy.wake(now, &self.clock, &self.state);
         self.wake_us = wake.map_or(u64::MAX, |wake| wake.0.saturating_add(self.origin_us));

@@ -8,6 +8,7 @@ mod bindings;
 mod group;
 mod guess;
 mod party;
+mod rounds;
 mod run;
 mod tally;
 

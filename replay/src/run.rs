@@ -245,7 +245,9 @@ impl Run {
             bindings.served(arrival, now_us, windows);
             limit.into_iter().for_each(|limit| bindings.bound(limit, Some(wait_us), windows.day));
         }
-        self.set(now_us.saturating_add(arrival.took_us), Timer::End(Box::new((ticket, arrival.used, arrival.stream))));
+        // The leader hears of its end half a step late, on average.
+        let took_us = arrival.took_us.saturating_sub(self.group.setup.step_us / 2);
+        self.set(now_us.saturating_add(took_us), Timer::End(Box::new((ticket, arrival.used, arrival.stream))));
     }
 
     fn refuse_for_pool(&mut self, one: &Try, dimension: Option<Dimension>) {

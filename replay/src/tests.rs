@@ -21,7 +21,7 @@ const MIDNIGHT_US: u64 = 20_811 * 24 * HOUR_US;
 
 fn setup() -> Setup {
     let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
-    Setup { order, queue_depth: 1_000, rules: Vec::new(), calendar: Calendar::utc() }
+    Setup { order, queue_depth: 1_000, rules: Vec::new(), calendar: Calendar::utc(), step_us: 0 }
 }
 
 fn key(number: u8) -> Scope {
@@ -99,6 +99,21 @@ fn the_urgent_go_first_and_the_others_wait_behind_them() {
     let [only] = &bindings.limits[..] else { panic!("{:?}", bindings.limits) };
     assert_eq!((only.limit.dimension(), only.peak, only.refused), (Dimension::Concurrent, 4, other.refused));
     assert!(bindings.behind[&(key(2), key(1))] > 2 * bindings.behind[&(key(2), key(2))]);
+}
+
+#[test]
+fn a_run_in_steps_serves_as_many_as_one_without() {
+    let tokens = Some(BucketLimit { rate: Rate::per_sec(4_000), burst: 4_000 });
+    for limits in [concurrent(40), PoolLimits { tokens, ..PoolLimits::default() }] {
+        let [exact, stepped] = [0, 100_000].map(|step_us| {
+            let took = |nth: u64| SECOND_US / 2 + nth * 618_034 % SECOND_US;
+            let arrivals = steady(0, SECOND_US / 50, 5_000).zip(0..);
+            let arrivals = arrivals.map(|(arrival, nth)| Arrival { took_us: took(nth), ..arrival });
+            run(Setup { step_us, ..setup() }, vec![party(1, 5, limits)], arrivals).tallies.remove(0)
+        });
+        assert!(exact.refused > 500 && stepped.refused.abs_diff(exact.refused) <= 50, "{exact:?} {stepped:?}");
+        assert!(stepped.wait_us_of(50).abs_diff(exact.wait_us_of(50)) < SECOND_US / 2, "{exact:?} {stepped:?}");
+    }
 }
 
 #[test]

@@ -128,6 +128,10 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
             listed(&summed, 5)
         ));
     }
+    if outcome.step_us > 0 {
+        let step = crate::span(outcome.step_us);
+        notes.push(format!("So many requests are decided in steps of {step}: a wait may be off by that much."));
+    }
     if !today.has_limits {
         notes.push("No limit counts, since scheduling.enabled is false.".to_owned());
     }

@@ -94,7 +94,7 @@ impl Today {
         scenario.scaled.get(label).map_or(limits, |percent| scaled(limits, *percent))
     }
 
-    pub(super) fn setup(&self, scenario: &Scenario) -> Setup {
+    pub(super) fn setup(&self, scenario: &Scenario, step_us: u64) -> Setup {
         let stay = self.rules.iter().filter(|rule| !scenario.rules.contains_key(&rule.name));
         let rules = stay.chain(scenario.rules.values().flatten()).filter(|_| self.has_limits).filter_map(|rule| {
             let mut rule = rule.clone();
@@ -102,7 +102,13 @@ impl Today {
             hours(&rule.text).map(|hours| (rule, hours))
         });
         let Options { policy, queue_depth, calendar, .. } = &self.options;
-        Setup { order: policy.clone(), queue_depth: *queue_depth, rules: rules.collect(), calendar: calendar.clone() }
+        Setup {
+            order: policy.clone(),
+            queue_depth: *queue_depth,
+            rules: rules.collect(),
+            calendar: calendar.clone(),
+            step_us,
+        }
     }
 }
 
