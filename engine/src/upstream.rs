@@ -15,7 +15,7 @@ mod socket;
 mod to_cloud;
 mod trial;
 
-pub use gated::Payload;
+pub use gated::{Files, Payload};
 pub use headers::{HeldBack, for_target, id_at_provider, kept, passed_back};
 pub use model_trial::ModelTrial;
 pub use refusals::WithoutCredit;

@@ -5,6 +5,7 @@ use super::room::HeldMemory;
 use super::{BodyLimits, collect, patience, recording, refuse_packed};
 use crate::error::Error;
 use crate::request_context::RequestContext;
+use crate::upstream::Files;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Route;
@@ -65,13 +66,14 @@ impl Upload {
         };
         form_fields(object).into_iter().map(part).collect::<String>().into()
     }
+}
 
-    pub(crate) fn bytes(&self) -> u64 {
+impl Files for Upload {
+    fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The next bytes from a place on. Blocks.
-    pub(crate) fn block_at(&self, at: u64) -> io::Result<Bytes> {
+    fn block_at(&self, at: u64) -> io::Result<Bytes> {
         let mut block = vec![0; usize::try_from(self.bytes - at).unwrap_or(BLOCK).min(BLOCK)];
         self.file.read_exact_at(&mut block, at)?;
         Ok(block.into())

@@ -3,7 +3,6 @@
 //! the clock is read at the last moment there is. Over HTTP/2 the head may be out before; the stream is then reset, and
 //! no upstream acts on a request without its body.
 
-use crate::body::Upload;
 use crate::gate::Gate;
 use bytes::Bytes;
 use dialects::Pieces;
@@ -18,11 +17,23 @@ use tokio::task::JoinHandle;
 #[error("too late for its admission")]
 pub(super) struct TooLate;
 
+/// The files of a form, as its last parts.
+pub trait Files: std::fmt::Debug + Send + Sync {
+    /// Their length.
+    fn bytes(&self) -> u64;
+
+    /// The next bytes from a place on. Blocks.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    fn block_at(&self, at: u64) -> std::io::Result<Bytes>;
+}
+
 /// What is sent: bytes, and behind them the files of a form.
 #[derive(Clone, Debug, Default)]
 pub struct Payload {
     pub pieces: Pieces,
-    pub upload: Option<Arc<Upload>>,
+    pub upload: Option<Arc<dyn Files>>,
 }
 
 impl Payload {
@@ -41,7 +52,7 @@ impl From<Pieces> for Payload {
 /// A body behind a gate.
 pub(super) struct GatedBody {
     pieces: <Pieces as IntoIterator>::IntoIter,
-    upload: Option<Arc<Upload>>,
+    upload: Option<Arc<dyn Files>>,
     /// The next block of the files, while it is read.
     reading: Option<JoinHandle<std::io::Result<Bytes>>>,
     left: u64,

@@ -189,7 +189,7 @@ async fn a_refusal_that_repeats_the_token_reaches_nobody_with_it() {
     for (model, audience) in [("google", "googleapis"), ("azure", "azure"), ("aws", "aws")] {
         let (token, _) = given.iter().find(|(_, given)| given.audience.contains(audience)).unwrap();
         let refusal = super::stand_in::Said::of(403, json!({ "message": format!("{token} may not") }));
-        clouds.state().script = std::iter::repeat_n(refusal, 5).collect();
+        clouds.state().script = std::iter::repeat_n(refusal, 20).collect();
         let both =
             [text(&ask(&app.client, model).await), said(&gateway(&app.gateway, &["model", "test", model]).await)];
         assert!(both.iter().all(|said| said.contains("*** may not") && !said.contains("secret-")), "{both:?}");
