@@ -40,6 +40,10 @@ const CLASS: usize = NAMES.len();
 /// Where the number of its kind stands; 0 for a chat or an embedding.
 const KIND: usize = CLASS + 1;
 
+/// The places of the numbers in the journal: in two parts, each behind its bits.
+pub(super) const IN_JOURNAL: [&[usize]; 2] =
+    [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND]];
+
 /// The terms of one call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Billed(pub(super) [u32; KIND + 1]);

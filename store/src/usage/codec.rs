@@ -4,7 +4,7 @@
 //! follows the checksum, which covers the same. `synced` is how much of the segment was surely on disk when the record
 //! was written: what is bad before that mark is damage, what is bad after it may be a torn tail.
 
-use super::billed::Billed;
+use super::billed::{Billed, IN_JOURNAL};
 use super::decisions::{Decision, FORM};
 use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
 use ledger::model::{Counted, Epoch, Incarnation, Priority, Windows};
@@ -98,12 +98,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
             if has_newest {
                 put_string(buffer, settled.id_at_provider.as_deref().unwrap_or_default());
             }
-            if let Some(Billed(numbers)) = settled.billed {
-                let set =
-                    numbers.iter().enumerate().fold(0u32, |set, (place, number)| set | u32::from(*number > 0) << place);
-                buffer.extend_from_slice(&set.to_le_bytes());
-                buffer.extend(numbers.iter().filter(|number| **number > 0).flat_map(|number| number.to_le_bytes()));
-            }
+            settled.billed.into_iter().for_each(|billed| put_billed(buffer, billed));
         }
         Write::Void(call) => {
             buffer.push(KIND_VOID);
@@ -159,6 +154,18 @@ fn put_string(buffer: &mut Vec<u8>, text: &str) {
     }
     buffer.extend_from_slice(&(end as u16).to_le_bytes());
     buffer.extend_from_slice(&text.as_bytes()[..end]);
+}
+
+/// The numbers of kinds follow those of tokens only where there are any.
+fn put_billed(buffer: &mut Vec<u8>, Billed(numbers): Billed) {
+    for (nth, places) in IN_JOURNAL.into_iter().enumerate() {
+        let numbers = places.iter().map(|place| numbers[*place]);
+        let set = numbers.clone().enumerate().fold(0u16, |set, (bit, number)| set | u16::from(number > 0) << bit);
+        if nth == 0 || set != 0 {
+            buffer.extend_from_slice(&set.to_le_bytes());
+            buffer.extend(numbers.filter(|number| *number > 0).flat_map(u32::to_le_bytes));
+        }
+    }
 }
 
 /// As many findings as fit, each whole.
@@ -348,9 +355,12 @@ impl<'a> Fields<'a> {
     }
 
     fn billed(&mut self) -> Option<Billed> {
-        let (set, mut billed) = (self.u32()?, Billed::default());
-        for (_, number) in billed.0.iter_mut().enumerate().filter(|(place, _)| set & 1 << place != 0) {
-            *number = self.u32()?;
+        let mut billed = Billed::default();
+        for places in IN_JOURNAL {
+            let set = if self.rest.is_empty() { 0 } else { self.u16()? };
+            for (_, place) in places.iter().enumerate().filter(|(bit, _)| set & 1 << bit != 0) {
+                billed.0[*place] = self.u32()?;
+            }
         }
         Some(billed)
     }
@@ -377,6 +387,18 @@ mod tests {
     use super::super::tests::{intent, settled};
     use super::*;
     use std::collections::BTreeSet;
+
+    #[test]
+    fn the_terms_of_a_chat_are_written_as_before_there_were_kinds() {
+        let chat: &[u8] = &[0b1, 0b100, 7, 0, 0, 0, 2, 0, 0, 0];
+        let drawn: &[u8] = &[0, 0, 0b100, 0, 3, 0, 0, 0];
+        for (said, bytes) in [("cached=7 class=flex", chat), ("images=3", drawn)] {
+            let (billed, mut written) = (Billed::parse(said).unwrap(), Vec::new());
+            put_billed(&mut written, billed);
+            assert_eq!(written, bytes);
+            assert_eq!(Fields { rest: bytes, version: 8 }.billed(), Some(billed));
+        }
+    }
 
     fn samples() -> Vec<Record> {
         let mut full = intent(7);

@@ -110,6 +110,11 @@ pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
     let longer = keys.iter().max_by_key(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us));
     let waits = match longer.filter(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us) > WAIT_SLACK_US) {
         None => "Waits stay as they are.".to_owned(),
+        Some((name, key)) if key.changed.wait_us_of(50) == key.today.wait_us_of(50) => format!(
+            "All together would have waited {} instead of {}; most changes for {name}, in its longer waits.",
+            span(changed.wait_us),
+            span(today.wait_us)
+        ),
         Some((name, key)) => format!(
             "All together would have waited {} instead of {}; most changes for {name}, whose median wait is {} instead of {}.",
             span(changed.wait_us),
