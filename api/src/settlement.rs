@@ -218,7 +218,7 @@ impl Call {
     }
 
     /// Gives what learns its use.
-    pub(crate) fn tell_use(&mut self) -> Arc<OnceLock<(Usage, [u64; 2])>> {
+    pub(crate) fn tell_use(&mut self) -> Used {
         self.terms.used.insert(Arc::default()).clone()
     }
 

@@ -3,7 +3,7 @@
 
 use super::is_stream_of;
 use crate::reply::BUFFERING;
-use crate::settlement::{Call, Ending};
+use crate::settlement::{Call, Ending, Used};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use dialects::Wire;
@@ -16,7 +16,7 @@ use http::{HeaderValue, Response};
 use http_body::{Frame, SizeHint};
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 
@@ -59,9 +59,6 @@ impl Drop for Keeper {
         }
     }
 }
-
-/// What an answer used, and what its vendor takes for writing a cache.
-pub(super) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
 
 /// Settles the call, and gives the answer: a stream event by event.
 pub(super) fn give(call: Call, mut stored: StoredAnswer, usage: Usage) -> Response<Body> {
