@@ -35,7 +35,8 @@ pub(super) async fn admit(
             }
         }
     };
-    context.decision = asking.end(&routed, &admitted);
+    let decided_wall_us = base::clock::wall_us();
+    context.decision = asking.end(&routed, &admitted, decided_wall_us);
     if let Some(trace) = &context.trace {
         trace.did("queue", began_us);
     }
@@ -61,7 +62,7 @@ pub(super) async fn admit(
     };
     context.wait += admitted.wait;
     context.was_queued |= admitted.path == Path::Queued;
-    context.scheduled_wall_us = Some(base::clock::wall_us());
+    context.scheduled_wall_us = Some(decided_wall_us);
     context.queue_position = context.queue_position.or(admitted.queue_position);
     if read.session.is_some() {
         context.session = Some(quota_room::left(admitted.session_remaining, &read.fit));

@@ -42,17 +42,24 @@ impl<'a> Asking<'a> {
                 head: Head { who: who(caller), terms, limit: None, refusal: None },
                 request: context.arrival.id.0,
                 call: read.attempts.calls,
-                at_us: base::clock::wall_us(),
+                // Known at its end, for which the clock is read anyway.
+                at_us: 0,
                 facts: Facts { size: Some(size(app, read)), wait: Wait::default(), end: End::Left },
             })
         });
         Self { app, began_us, decision }
     }
 
-    /// The decision, whose end is yet to come.
-    pub(super) fn end(mut self, routed: &RoutedRequest, outcome: &Result<Admitted, Refusal>) -> Option<Box<Decision>> {
+    /// The decision that was made at this moment of the wall clock; the end of its call is yet to come.
+    pub(super) fn end(
+        mut self,
+        routed: &RoutedRequest,
+        outcome: &Result<Admitted, Refusal>,
+        wall_us: u64,
+    ) -> Option<Box<Decision>> {
         let (mut decision, admission) = (self.decision.take()?, &self.app.admission);
         if outcome.as_ref().is_ok_and(|admitted| admitted.path == Path::Local) {
+            decision.at_us = wall_us;
             return Some(decision);
         }
         let us = base::clock::boot_us().saturating_sub(self.began_us);
@@ -77,7 +84,7 @@ impl<'a> Asking<'a> {
                 }
             }
         }
-        decision.facts.wait = Wait { for_what, us, position };
+        (decision.at_us, decision.facts.wait) = (wall_us.saturating_sub(us), Wait { for_what, us, position });
         Some(decision)
     }
 }
@@ -86,6 +93,7 @@ impl Drop for Asking<'_> {
     fn drop(&mut self) {
         let Some(mut decision) = self.decision.take() else { return };
         let us = base::clock::boot_us().saturating_sub(self.began_us);
+        decision.at_us = base::clock::wall_us().saturating_sub(us);
         decision.facts.wait = Wait { for_what: Waited::Capacity, us, position: 0 };
         decision.head.limit =
             self.app.admission.limit_of_pools(decision.head.terms.pool.as_slice(), None).map(Box::new);

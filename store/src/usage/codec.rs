@@ -38,8 +38,8 @@ pub(super) enum Record {
     Settled(Intent, Settled),
     /// A call was never made: it has no row.
     Void(CallId),
-    /// What was decided of a request.
-    Decision(Decision),
+    /// What was decided of a request, as it was written.
+    Decision(Vec<u8>),
 }
 
 /// What stands at some place of a segment.
@@ -290,11 +290,7 @@ impl<'a> Fields<'a> {
             KIND_INTENT => Record::Intent(self.intent()?),
             KIND_SETTLED => Record::Settled(self.intent()?, self.settled()?),
             KIND_VOID => Record::Void(self.call()?),
-            KIND_DECISION if self.version >= 8 => {
-                let (decision, length) = bincode::decode_from_slice(self.rest, FORM).ok()?;
-                self.take(length)?;
-                Record::Decision(decision)
-            }
+            KIND_DECISION if self.version >= 8 => Record::Decision(self.take(self.rest.len())?.to_vec()),
             _ => return None,
         })
     }
@@ -384,6 +380,7 @@ impl<'a> Fields<'a> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::decisions::tests::refused;
     use super::super::tests::{intent, settled};
     use super::*;
     use std::collections::BTreeSet;
@@ -437,7 +434,7 @@ mod tests {
             Record::Settled(intent(4), unsure(Incomplete::Estimated)),
             Record::Settled(intent(2), Settled { status: Status::Lost, streamed: true, ..settled(u64::MAX) }),
             Record::Settled(intent(8), found),
-            Record::Decision(super::super::decisions::tests::refused(1, 7)),
+            Record::Decision(bincode::encode_to_vec(refused(1, 7), FORM).unwrap()),
         ]
     }
 
@@ -452,7 +449,7 @@ mod tests {
             Record::Intent(intent) => Write::Intent(intent),
             Record::Settled(intent, settled) => Write::Settled(intent, settled),
             Record::Void(call) => Write::Void(*call),
-            Record::Decision(decision) => Write::Decision(decision),
+            Record::Decision(bytes) => Write::Decision(&bincode::decode_from_slice(bytes, FORM).unwrap().0),
         };
         encode(&mut buffer, write, synced);
         buffer

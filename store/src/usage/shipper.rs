@@ -4,7 +4,7 @@
 //! no more is noted as a gap.
 
 use super::codec::Record;
-use super::decisions::{self, Decision, LooseSlots};
+use super::decisions::{self, LooseSlots, Packer};
 use super::journal::Journal;
 use super::position;
 use super::record::{Intent, Settled};
@@ -53,7 +53,7 @@ pub struct Shipper {
     /// Stands at `at`; none when it has to be opened first.
     reader: Option<Reader>,
     batch: Vec<(Intent, Settled)>,
-    decisions: Vec<Decision>,
+    decisions: Packer,
     loose: LooseSlots,
     tags: TagLimit,
 }
@@ -63,7 +63,7 @@ impl Shipper {
     pub fn new(journal: Journal, database: Database) -> Self {
         let at = position::load(journal.writer().dir());
         let batch = Vec::new();
-        let (decisions, loose, tags) = (Vec::new(), LooseSlots::default(), TagLimit::default());
+        let (decisions, loose, tags) = (Packer::default(), LooseSlots::default(), TagLimit::default());
         Self { journal, database, at, in_database: None, looked_us: None, reader: None, batch, decisions, loose, tags }
     }
 
@@ -154,7 +154,7 @@ impl Shipper {
         while self.at < end {
             // Taken out, so that after a failure, or when this future is dropped, reading begins at `at` again.
             let (next, reader) = self.read(end)?;
-            if !self.batch.is_empty() || !self.decisions.is_empty() {
+            if !self.batch.is_empty() || self.decisions.count() > 0 {
                 let mut change = match self.batch.is_empty() {
                     true => self.database.begin().await?,
                     false => rows::begin_with(&self.database, &mut self.batch).await?,
@@ -187,13 +187,13 @@ impl Shipper {
             None => self.open()?,
         };
         let limit = if self.at.segment == end.segment { end.offset } else { reader.length()? };
-        while self.batch.len().max(self.decisions.len()) < BATCH_MAX {
+        while self.batch.len().max(self.decisions.count()) < BATCH_MAX {
             match reader.next(limit)? {
                 Some((Record::Settled(mut intent, settled), _)) => {
                     self.tags.hold(&mut intent);
                     self.batch.push((intent, settled));
                 }
-                Some((Record::Decision(decision), _)) => self.decisions.push(decision),
+                Some((Record::Decision(decision), _)) => self.decisions.add(decision),
                 Some(_) => {}
                 None if self.at.segment == end.segment => break,
                 None => return Ok((Position { segment: self.at.segment + 1, offset: 0 }, None)),

@@ -4,20 +4,19 @@
 //! Shape: one byte of the version, then [`Page`] as bincode writes it.
 
 use super::limit::LimitMet;
-use super::record::{Decision, Facts, Head, Refusal, Terms, Who};
+use super::record::{Facts, Head, Refusal, Terms, Who};
 use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use bincode::{Decode, Encode};
 use std::collections::HashMap;
-use std::hash::Hash;
 
 /// The time whose requests stand together.
 pub const SLOT_US: u64 = 10_000_000;
-const SLOT_MS: u64 = SLOT_US / 1_000;
+pub(super) const SLOT_MS: u64 = SLOT_US / 1_000;
 
 /// Requests on one page at the most.
 pub(super) const PAGE_MAX: usize = 1_024;
 
-const VERSION: u8 = 1;
+pub(super) const VERSION: u8 = 1;
 
 /// How decisions are written, here and in the journal. What is damaged asks for no more memory than the limit.
 pub(in crate::usage) const FORM: Configuration<LittleEndian, Varint, Limit<{ 16 << 20 }>> =
@@ -51,33 +50,34 @@ pub struct Entry {
     pub facts: Facts,
 }
 
-#[derive(Default, Encode, Decode)]
-struct Page {
+/// `F` is [`Facts`], or what is written as they are.
+#[derive(Encode, Decode)]
+pub(super) struct Page<F> {
     /// The parts of ids that name a process.
-    processes: Vec<[u8; 6]>,
-    terms: Vec<Terms>,
-    records: Vec<Record>,
+    pub(super) processes: Vec<[u8; 6]>,
+    pub(super) terms: Vec<Terms>,
+    pub(super) records: Vec<Record<F>>,
 }
 
 /// Equal decisions.
 #[derive(Encode, Decode)]
-struct Record {
-    who: Who,
-    terms: usize,
-    limit: Option<Box<LimitMet>>,
-    refusal: Option<Box<Refusal>>,
-    requests: Vec<Request>,
+pub(super) struct Record<F> {
+    pub(super) who: Who,
+    pub(super) terms: usize,
+    pub(super) limit: Option<Box<LimitMet>>,
+    pub(super) refusal: Option<Box<Refusal>>,
+    pub(super) requests: Vec<Request<F>>,
 }
 
 /// The id of a request in its three parts, and what is its own.
 #[derive(Encode, Decode)]
-struct Request {
-    ms_in_slot: u64,
-    process: usize,
-    counter: u32,
-    call: u8,
-    after_us: i64,
-    facts: Facts,
+pub(super) struct Request<F> {
+    pub(super) ms_in_slot: u64,
+    pub(super) process: usize,
+    pub(super) counter: u32,
+    pub(super) call: u8,
+    pub(super) after_us: i64,
+    pub(super) facts: F,
 }
 
 /// The slot in which a request came, by its id.
@@ -85,60 +85,8 @@ pub fn slot_of(request: &[u8; 16]) -> u64 {
     came_ms(request) / SLOT_MS
 }
 
-fn came_ms(request: &[u8; 16]) -> u64 {
+pub(super) fn came_ms(request: &[u8; 16]) -> u64 {
     request[..6].iter().fold(0, |ms, byte| ms << 8 | u64::from(*byte))
-}
-
-/// Packs decisions of one slot.
-pub(super) fn pack(decisions: &[&Decision]) -> Vec<u8> {
-    let mut page = Page::default();
-    let (mut records, mut terms, mut processes) = (HashMap::new(), HashMap::new(), HashMap::new());
-    let mut last: Option<(&Head, usize)> = None;
-    for decision in decisions {
-        let (head, id) = (&decision.head, &decision.request);
-        // Comparing is quicker than hashing, and a busy key's requests follow each other.
-        let known = last.filter(|(before, _)| *before == head).map(|(_, place)| place);
-        let place = known.unwrap_or_else(|| {
-            place_of(&mut records, &mut page.records, head, || Record {
-                who: head.who,
-                terms: place_of(&mut terms, &mut page.terms, &head.terms, || head.terms.clone()),
-                limit: head.limit.clone(),
-                refusal: head.refusal.clone(),
-                requests: Vec::new(),
-            })
-        });
-        last = Some((head, place));
-        let process: [u8; 6] = std::array::from_fn(|at| id[6 + at]);
-        let is_last = page.processes.last() == Some(&process);
-        page.records[place].requests.push(Request {
-            ms_in_slot: came_ms(id) % SLOT_MS,
-            process: match is_last {
-                true => page.processes.len() - 1,
-                false => place_of(&mut processes, &mut page.processes, process, || process),
-            },
-            counter: u32::from_be_bytes(std::array::from_fn(|at| id[12 + at])),
-            call: decision.call,
-            after_us: decision.at_us.wrapping_sub(came_ms(id) * 1_000).cast_signed(),
-            facts: decision.facts,
-        });
-    }
-    let mut bytes = Vec::with_capacity(64 * decisions.len());
-    bytes.push(VERSION);
-    bincode::encode_into_std_write(&page, &mut bytes, FORM).expect("memory takes all that is written to it");
-    bytes
-}
-
-/// Where something stands in a list, at whose end it is put when it is new.
-fn place_of<K: Eq + Hash, V>(
-    places: &mut HashMap<K, usize>,
-    list: &mut Vec<V>,
-    key: K,
-    new: impl FnOnce() -> V,
-) -> usize {
-    *places.entry(key).or_insert_with(|| {
-        list.push(new());
-        list.len() - 1
-    })
 }
 
 impl Slot {
@@ -146,7 +94,7 @@ impl Slot {
     pub(super) fn of_pages<'a>(number: u64, pages: impl IntoIterator<Item = (u64, &'a [u8])>) -> Option<Self> {
         let (mut slot, mut heads) = (Self { number, ..Self::default() }, HashMap::new());
         for (node, bytes) in pages {
-            let page: Page = bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, FORM).ok()?.0;
+            let page: Page<Facts> = bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, FORM).ok()?.0;
             for Record { who, terms, limit, refusal, requests } in page.records {
                 let next = heads.len();
                 let head = Head { who, terms: page.terms.get(terms)?.clone(), limit, refusal };

@@ -1,6 +1,7 @@
 //! Pages of decisions in SQL: written in the transaction of the usage rows, and read by their slots of time.
 
-use super::page::{self, PAGE_MAX, Slot, slot_of};
+use super::packer::{Packed, Packer};
+use super::page::Slot;
 use super::record::Decision;
 use crate::db::sql::{Row, sql, unreadable};
 use crate::db::{Change, Database};
@@ -19,30 +20,23 @@ pub struct SlotSize {
 }
 
 /// Writes decisions of a node; says how many pages and entries each slot got.
-///
-/// # Errors
-/// When the database does not take them.
-pub async fn add_decisions(
+pub(in crate::usage) async fn add_decisions(
     change: &mut Change,
     node: u64,
-    decisions: &[Decision],
+    decisions: &Packer,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
-    let mut by_slot: BTreeMap<u64, Vec<&Decision>> = BTreeMap::new();
-    for decision in decisions {
-        by_slot.entry(slot_of(&decision.request)).or_default().push(decision);
+    let mut added: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
+    for Packed { slot, entries, bytes } in decisions.pages() {
+        let mut id = [0; 8];
+        getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
+        let insert =
+            sql("INSERT INTO decision_pages (slot, node, id, entries, bytes, page) VALUES ($1, $2, $3, $4, $5, $6)");
+        let insert = insert.bind(slot).bind(node).bind(id).bind(entries as u64).bind(bytes.len() as u64);
+        change.run(insert.bind(&bytes[..])).await?;
+        let sum = added.entry(slot).or_default();
+        *sum = (sum.0 + 1, sum.1 + entries);
     }
-    for (slot, decisions) in &by_slot {
-        for some in decisions.chunks(PAGE_MAX) {
-            let (bytes, mut id) = (page::pack(some), [0; 8]);
-            getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
-            let insert = sql(
-                "INSERT INTO decision_pages (slot, node, id, entries, bytes, page) VALUES ($1, $2, $3, $4, $5, $6)",
-            );
-            let insert = insert.bind(*slot).bind(node).bind(id).bind(some.len() as u64).bind(bytes.len() as u64);
-            change.run(insert.bind(&bytes[..])).await?;
-        }
-    }
-    Ok(by_slot.into_iter().map(|(slot, all)| (slot, (all.len().div_ceil(PAGE_MAX), all.len()))).collect())
+    Ok(added)
 }
 
 /// Those slots of a time in which requests came, in their order.
@@ -97,6 +91,6 @@ pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result
         at_us: entry.at_us,
         facts: entry.facts,
     });
-    add_decisions(&mut change, node, &decisions.collect::<Vec<_>>()).await?;
+    add_decisions(&mut change, node, &Packer::of(decisions)).await?;
     change.commit().await
 }

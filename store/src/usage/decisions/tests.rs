@@ -1,6 +1,5 @@
 //! Decisions on their way from the journal to the database and back, in both kinds of it.
 
-use super::page::pack;
 use super::*;
 use crate::db::Database;
 use crate::db::sql::sql;
@@ -41,6 +40,10 @@ fn served(key: u8, ms: u64) -> Decision {
     decision
 }
 
+fn pack(decisions: &[Decision]) -> Vec<u8> {
+    Packer::of(decisions.iter().cloned()).pages().remove(0).bytes
+}
+
 fn as_decisions(slot: &Slot) -> Vec<Decision> {
     let decision = |(head, entry): (&Head, &Entry)| Decision {
         head: head.clone(),
@@ -68,7 +71,7 @@ fn what_is_packed_is_read_once_and_equal_refusals_are_one_record() {
     let mut all: Vec<Decision> = (0..900).map(|ms| if ms % 9 == 0 { served(1, ms) } else { refused(2, ms) }).collect();
     // The clock was set back while it was read.
     all[5].at_us -= 60_000_000;
-    let bytes = pack(&all.iter().collect::<Vec<_>>());
+    let bytes = pack(&all);
     assert!(bytes.len() < 900 * 36, "{}", bytes.len());
     let number = slot_of(&all[0].request);
     let slot = Slot::of_pages(number, [(1, &bytes[..]), (1, &bytes[..])]).unwrap();
@@ -81,11 +84,29 @@ fn what_is_packed_is_read_once_and_equal_refusals_are_one_record() {
 
 /// Pages are stored: every later build reads these bytes.
 #[test]
-fn the_first_form_of_a_page_is_read() {
+fn the_first_form_of_a_page_is_read_and_written() {
     let page = hex::decode(include_str!("page-1.hex").trim()).unwrap();
     let all = [served(1, 5), refused(2, 7)];
     let slot = Slot::of_pages(slot_of(&all[0].request), [(1, &page[..])]);
-    assert_eq!(slot.as_ref().map(as_decisions), Some(all.to_vec()), "{}", hex::encode(pack(&[&all[0], &all[1]])));
+    assert_eq!(slot.as_ref().map(as_decisions), Some(all.to_vec()));
+    assert_eq!(hex::encode(pack(&all)), hex::encode(page));
+}
+
+#[test]
+fn heads_that_came_before_are_told_from_those_that_begin_alike() {
+    let nobody = |ms| Decision { head: Head::default(), ..refused(0, ms) };
+    let kinds: [&dyn Fn(u64) -> Decision; 4] =
+        [&|ms| served(1, ms), &|ms| refused(1, ms), &|ms| served(2, ms), &nobody];
+    let mut packer = Packer::default();
+    for batch in 0..3 {
+        let all: Vec<Decision> = (0..200).map(|ms| kinds[(ms * ms / 7 + batch) as usize % 4](ms)).collect();
+        packer.clear();
+        packer.add(vec![0xff; 40]);
+        all.iter().for_each(|decision| packer.add(bincode::encode_to_vec(decision, FORM).unwrap()));
+        let [page] = &packer.pages()[..] else { panic!("{:?}", packer.pages()) };
+        let slot = Slot::of_pages(page.slot, [(1, &page.bytes[..])]).unwrap();
+        assert_eq!((as_decisions(&slot), slot.heads.len(), page.entries), (all, 4, 200));
+    }
 }
 
 #[test]
@@ -136,7 +157,7 @@ async fn the_latest_are_kept_within_their_days_and_their_size() {
         // Three slots on each of twenty days.
         let times = (0..20).flat_map(|day| [0, 10_000, 20_000].map(|ms| day * DAY_MS + ms));
         let mut change = database.begin().await.unwrap();
-        add_decisions(&mut change, 1, &times.map(|ms| refused(1, ms)).collect::<Vec<_>>()).await.unwrap();
+        add_decisions(&mut change, 1, &Packer::of(times.map(|ms| refused(1, ms)))).await.unwrap();
         change.commit().await.unwrap();
         let now_us = (NOON_MS + 19 * DAY_MS + 60_000) * 1_000;
         let left = async |days, bytes| {

@@ -1,0 +1,167 @@
+//! Makes pages of decisions as the journal has them. Every request pays for this, so a head that came before is not read again, and what is a
+//! request's own goes onto its page as the bytes that it is. No IO lives here.
+
+use super::page::{FORM, PAGE_MAX, Page, Record, Request, SLOT_MS, VERSION, came_ms, slot_of};
+use super::record::{Decision, Head};
+use bincode::Encode;
+use bincode::enc::Encoder;
+use bincode::enc::write::Writer;
+use bincode::error::EncodeError;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+use std::sync::Arc;
+
+/// Heads that are remembered from one batch to the next.
+const HEADS_MAX: usize = 4_096;
+/// A head begins with its key.
+const KEY_BYTES: usize = 17;
+
+/// Gathers decisions.
+#[derive(Debug, Default)]
+pub(in crate::usage) struct Packer {
+    heads: Vec<(Arc<[u8]>, Head)>,
+    places: HashMap<Arc<[u8]>, usize>,
+    /// The place of the head that each key had last.
+    latest: HashMap<[u8; KEY_BYTES], usize>,
+    gathered: Vec<Gathered>,
+}
+
+#[derive(Debug)]
+struct Gathered {
+    head: usize,
+    request: [u8; 16],
+    call: u8,
+    at_us: u64,
+    /// The whole decision, and where its facts begin.
+    bytes: Vec<u8>,
+    facts_at: usize,
+}
+
+/// A page with its slot, and how many decisions it has.
+#[derive(Debug)]
+pub(super) struct Packed {
+    pub(super) slot: u64,
+    pub(super) entries: usize,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// What is in its written form already.
+struct Written<'a>(&'a [u8]);
+
+impl Encode for Written<'_> {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        encoder.writer().write(self.0)
+    }
+}
+
+impl Packer {
+    /// One that has these.
+    pub(super) fn of(decisions: impl IntoIterator<Item = Decision>) -> Self {
+        let mut packer = Self::default();
+        for decision in decisions {
+            packer.add(bincode::encode_to_vec(decision, FORM).expect("memory takes all that is written to it"));
+        }
+        packer
+    }
+
+    /// Takes a decision in its written form.
+    pub(in crate::usage) fn add(&mut self, bytes: Vec<u8>) {
+        let read = self.head(&bytes).and_then(|head| {
+            let length = self.heads[head].0.len();
+            let (own, more) = bincode::decode_from_slice(&bytes[length..], FORM).ok()?;
+            Some((head, own, length + more))
+        });
+        match read {
+            Some((head, (request, call, at_us), facts_at)) => {
+                self.gathered.push(Gathered { head, request, call, at_us, bytes, facts_at });
+            }
+            // Usage rows do not wait for it.
+            None => tracing::error!("a decision in the usage journal cannot be read, and is left out"),
+        }
+    }
+
+    /// How many decisions it has.
+    pub(in crate::usage) fn count(&self) -> usize {
+        self.gathered.len()
+    }
+
+    /// Forgets them.
+    pub(in crate::usage) fn clear(&mut self) {
+        self.gathered.clear();
+        if self.heads.len() > HEADS_MAX {
+            *self = Self::default();
+        }
+    }
+
+    /// Its decisions as pages, in the order of their slots.
+    pub(super) fn pages(&self) -> Vec<Packed> {
+        let mut by_slot: BTreeMap<u64, Vec<&Gathered>> = BTreeMap::new();
+        self.gathered.iter().for_each(|one| by_slot.entry(slot_of(&one.request)).or_default().push(one));
+        let chunks = by_slot.iter().flat_map(|(slot, all)| all.chunks(PAGE_MAX).map(|some| (*slot, some)));
+        chunks.map(|(slot, some)| Packed { slot, entries: some.len(), bytes: self.page(some) }).collect()
+    }
+
+    /// The place of the head with which a decision begins. No written head is the beginning of another.
+    fn head(&mut self, bytes: &[u8]) -> Option<usize> {
+        let is_it = |place: &usize| bytes.starts_with(&self.heads[*place].0);
+        let key: &[u8; KEY_BYTES] = bytes.first_chunk()?;
+        let before = self.gathered.last().map(|last| last.head).filter(is_it);
+        if let Some(place) = before.or_else(|| self.latest.get(key).copied().filter(is_it)) {
+            return Some(place);
+        }
+        let (head, length): (Head, usize) = bincode::decode_from_slice(bytes, FORM).ok()?;
+        let (written, has_key) = (Arc::<[u8]>::from(&bytes[..length]), head.who.key.is_some());
+        let place = place_of(&mut self.places, &mut self.heads, written.clone(), || (written, head));
+        if has_key {
+            self.latest.insert(*key, place);
+        }
+        Some(place)
+    }
+
+    fn page(&self, decisions: &[&Gathered]) -> Vec<u8> {
+        let mut page = Page { processes: Vec::new(), terms: Vec::new(), records: Vec::new() };
+        let (mut records, mut terms, mut processes) = (vec![None; self.heads.len()], HashMap::new(), HashMap::new());
+        for decision in decisions {
+            let ((_, head), id) = (&self.heads[decision.head], &decision.request);
+            let place = *records[decision.head].get_or_insert_with(|| {
+                page.records.push(Record {
+                    who: head.who,
+                    terms: place_of(&mut terms, &mut page.terms, &head.terms, || head.terms.clone()),
+                    limit: head.limit.clone(),
+                    refusal: head.refusal.clone(),
+                    requests: Vec::new(),
+                });
+                page.records.len() - 1
+            });
+            let process: [u8; 6] = std::array::from_fn(|at| id[6 + at]);
+            page.records[place].requests.push(Request {
+                ms_in_slot: came_ms(id) % SLOT_MS,
+                process: match page.processes.last() == Some(&process) {
+                    true => page.processes.len() - 1,
+                    false => place_of(&mut processes, &mut page.processes, process, || process),
+                },
+                counter: u32::from_be_bytes(std::array::from_fn(|at| id[12 + at])),
+                call: decision.call,
+                after_us: decision.at_us.wrapping_sub(came_ms(id) * 1_000).cast_signed(),
+                facts: Written(&decision.bytes[decision.facts_at..]),
+            });
+        }
+        let mut bytes = Vec::with_capacity(64 * decisions.len());
+        bytes.push(VERSION);
+        bincode::encode_into_std_write(&page, &mut bytes, FORM).expect("memory takes all that is written to it");
+        bytes
+    }
+}
+
+/// Where something stands in a list, at whose end it is put when it is new.
+fn place_of<K: Eq + Hash, V>(
+    places: &mut HashMap<K, usize>,
+    list: &mut Vec<V>,
+    key: K,
+    new: impl FnOnce() -> V,
+) -> usize {
+    *places.entry(key).or_insert_with(|| {
+        list.push(new());
+        list.len() - 1
+    })
+}
