@@ -53,6 +53,8 @@ struct PriorityClass {
     /// past, so that it cannot come back with a fresh start, and sorts before the others.
     order: BTreeSet<(u64, Option<QueuePosition>, Option<Scope>)>,
     length: usize,
+    /// The priorities that its requests have by themselves, a bit each; also of those that have left since it was empty.
+    owns: u64,
     /// What all who wait take of each rate.
     waiting: ByRate<u64>,
     /// Among its tenants.
@@ -63,7 +65,8 @@ struct PriorityClass {
 
 #[derive(Debug, Default)]
 struct TenantQueue {
-    waiters: BTreeMap<QueuePosition, Waiter>,
+    /// In boxes, since most tenants have one, and a map has room for eleven.
+    waiters: BTreeMap<QueuePosition, Box<Waiter>>,
     /// Where the tenant's next request starts. Never before the class's `virtual_now` while somebody waits.
     start: u64,
 }
@@ -80,7 +83,7 @@ impl Queue {
 
     pub(super) fn get(&self, node: NodeId, seq: u64) -> Option<&Waiter> {
         let (class, tenant, place) = self.places.get(&(node, seq))?;
-        self.classes[*class].tenants.get(tenant)?.waiters.get(place)
+        self.classes[*class].tenants.get(tenant)?.waiters.get(place).map(Box::as_ref)
     }
 
     /// Notes on a request that has just come which place it has, counted from 1.
@@ -100,15 +103,16 @@ impl Queue {
         self.remove(waiter.node, waiter.seq);
         self.places.insert((waiter.node, waiter.seq), (waiter.class, tenant, place));
         let class = &mut self.classes[waiter.class];
+        class.owns = own_bit(waiter.request.priority.0) | if class.length == 0 { 0 } else { class.owns };
         class.length += 1;
         class.count(&waiter, u64::saturating_add);
-        class.change(tenant, |queue| _ = queue.waiters.insert(place, waiter));
+        class.change(tenant, |queue| _ = queue.waiters.insert(place, Box::new(waiter)));
     }
 
     pub(super) fn remove(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
         let (class, tenant, place) = self.places.remove(&(node, seq))?;
         let class = &mut self.classes[class];
-        let waiter = class.change(tenant, |queue| queue.waiters.remove(&place))?;
+        let waiter = *class.change(tenant, |queue| queue.waiters.remove(&place))?;
         class.length -= 1;
         class.count(&waiter, u64::saturating_sub);
         class.forget_past();
@@ -151,6 +155,7 @@ impl Queue {
         self.classes
             .iter()
             .take(usize::from(priority))
+            .filter(|class| class.length > 0 && class.owns.trailing_zeros() < u32::from(priority))
             .flat_map(|class| class.tenants.values())
             .any(|queue| queue.waiters.values().next().is_some_and(|waiter| waiter.request.priority.0 < priority))
     }
@@ -158,7 +163,8 @@ impl Queue {
     /// Since when the leader knows of a request that is more urgent than `class` and waits: of the one, among the first of
     /// each tenant, that it has known longest.
     pub(super) fn more_urgent_since(&self, class: usize) -> Option<Boot> {
-        let tenants = self.classes.iter().take(class).flat_map(|class| class.tenants.values());
+        let waiting = self.classes.iter().take(class).filter(|class| class.length > 0);
+        let tenants = waiting.flat_map(|class| class.tenants.values());
         tenants.filter_map(|queue| queue.waiters.values().next()).map(|waiter| waiter.known_since).min()
     }
 
@@ -178,32 +184,38 @@ impl Queue {
         let mut overdue = Vec::new();
         // By own priority, the most urgent one that a request of it has come to; and for each tenant its first such request.
         let mut reached: BTreeMap<u8, usize> = BTreeMap::new();
-        let mut firsts: BTreeMap<(u8, Option<Scope>), (usize, QueuePosition)> = BTreeMap::new();
-        for (class, waiting) in self.classes.iter().enumerate() {
+        let mut firsts: Vec<(Option<Scope>, u8, usize, QueuePosition)> = Vec::new();
+        for (class, waiting) in self.classes.iter().enumerate().filter(|(_, waiting)| waiting.length > 0) {
             for (tenant, queue) in &waiting.tenants {
-                let mut seen = 0_u64;
+                // Priorities of which one was seen, and of which one was not due: nor is any behind it, then.
+                let (mut seen, mut settled) = (0, 0);
                 for (place, waiter) in &queue.waiters {
                     let own = waiter.request.priority.0;
                     let aged = config.aged(own, now.0.saturating_sub(waiter.since.0));
+                    let bit = own_bit(own);
                     if aged < class {
                         overdue.push((waiter.node, waiter.seq, aged));
+                    } else if own < 63 {
+                        settled |= bit;
                     }
                     // Of those with one priority of their own, the first has waited longest.
-                    let bit = 1 << own.min(63);
                     if seen & bit == 0 {
                         seen |= bit;
                         let most = reached.entry(own).or_insert(aged);
                         *most = aged.min(*most);
-                        let place = (aged.min(class), *place);
-                        let first = firsts.entry((own, *tenant)).or_insert(place);
-                        *first = place.min(*first);
+                        firsts.push((*tenant, own, aged.min(class), *place));
+                    }
+                    if settled == waiting.owns {
+                        break;
                     }
                 }
             }
         }
         // Tenants of one priority take turns, however long the requests of one of them have waited for each other: the first one of each
         // other tenant goes along with those that have aged.
-        for ((own, _), (class, (_, node, seq))) in firsts {
+        firsts.sort();
+        firsts.dedup_by_key(|(tenant, own, ..)| (*tenant, *own));
+        for (_, own, class, (_, node, seq)) in firsts {
             let along = reached.get(&own).copied().unwrap_or(class);
             if along < class {
                 overdue.push((node, seq, along));
@@ -239,6 +251,10 @@ impl Queue {
     }
 }
 
+fn own_bit(priority: u8) -> u64 {
+    1 << priority.min(63)
+}
+
 impl PriorityClass {
     fn count(&mut self, waiter: &Waiter, work: fn(u64, u64) -> u64) {
         let units = waiter.request.spend.rates(1);
@@ -248,7 +264,7 @@ impl PriorityClass {
     /// The request whose turn it is, behind tenants of whom nobody waits.
     fn head(&self) -> Option<&Waiter> {
         let &(_, place, tenant) = self.order.iter().find(|(_, place, _)| place.is_some())?;
-        self.tenants.get(&tenant)?.waiters.get(&place?)
+        self.tenants.get(&tenant)?.waiters.get(&place?).map(Box::as_ref)
     }
 
     /// Changes a tenant's queue, and puts the tenant where it then belongs in the order.
