@@ -45,7 +45,11 @@ fn shown(preview: &Value) -> Markup {
     let row = |one: &Value| {
         let both = |field: &str, shown: &dyn Fn(u64) -> String| {
             let [today, changed] = ["today", "changed"].map(|run| shown(one[run][field].as_u64().unwrap_or(0)));
-            html! { @if today == changed { (today) } @else { (today) " → " strong { (changed) } } }
+            let [least, most] = [0, 1].map(|end| shown(one["range"][field][end].as_u64().unwrap_or(0)));
+            html! {
+                @if today == changed { (today) } @else { (today) " → " strong { (changed) } }
+                @if one["is_close"] == false && least != most { " (" (least) " to " (most) ")" }
+            }
         };
         vec![
             html! { (text(&one["key"])) },

@@ -12,7 +12,7 @@ use crate::recorded::RecordedTime;
 use crate::tenants::Tenants;
 use engine::App;
 use ledger::model::{Scope, ScopeKind};
-use replay::{Arrivals, Batch, Party, Recorded, Replayed, Run, Stream};
+use replay::{Arrivals, Batch, Party, Recorded, Replayed, Run, STEPS_MAX, Stream};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) struct Replays {
 pub(crate) struct Outcome {
     /// The time that it is of: it begins with the first record.
     pub(crate) time: Range<u64>,
-    /// In which steps it went; 0: in none.
+    /// The longest of the steps in which it may have gone; 0: it went in none.
     pub(crate) step_us: u64,
     /// What really happened.
     pub(crate) recorded: Recorded,
@@ -114,7 +114,7 @@ impl Replays {
         for end in lanes.into_iter().map(|lane| lane.end).collect::<Vec<_>>() {
             replayed.push(end.await.map_err(broken)?);
         }
-        Ok(Outcome { time, step_us, recorded: arrivals.end(), replayed })
+        Ok(Outcome { time, step_us: step_us * STEPS_MAX, recorded: arrivals.end(), replayed })
     }
 }
 

@@ -1,6 +1,6 @@
 //! From recorded decisions to requests that ask again, in the order of time; and what really became of them.
 
-use crate::guess::{Asked, ByPrompt, Usual};
+use crate::guess::{Asked, ByPrompt, Leeway, Usual};
 use crate::rounds::Rounds;
 use crate::tally::Tally;
 use ledger::model::{Dimension, Spend};
@@ -44,6 +44,8 @@ pub struct Arrival {
     pub used: Spend,
     /// For how long it then runs.
     pub took_us: u64,
+    /// By how much both may be off, where it was never served.
+    pub leeway: Option<Leeway>,
     /// Whether it is within the time that is asked about; those before only fill the queues of pools.
     pub is_inside: bool,
     /// Whether it is the first try of its request: later ones take capacity and money, and are no further requests.
@@ -136,10 +138,10 @@ impl Arrivals {
                 let (usual, pool) = &mut self.usual[stream];
                 let (of_pool, by_prompt) = &mut self.usual_of_pools[*pool];
                 let price = slot.heads[entry.head].terms.price;
-                let asked = Asked { size: *size, price, length: by_prompt.length(size) };
+                let asked = Asked { size: *size, price, share: by_prompt.share(size) };
                 usual.note(&asked, called);
                 of_pool.note(&asked, called);
-                by_prompt.note(size, called);
+                by_prompt.note(size, usual.length(), called);
             }
         }
         let end_us = self.inside.end;
@@ -198,14 +200,18 @@ impl Arrivals {
             let went_us = entry.at_us.saturating_add(facts.wait.us);
             self.rounds.ends.push((*pool, went_us.saturating_add(called.took_us)));
             if head.limit.as_ref().is_some_and(|limit| limit.dimension() == Dimension::Concurrent) {
-                self.rounds.grants.push((*pool, went_us));
+                self.rounds.grants.push(((*pool, went_us), entry.at_us));
             }
         }
         let (of_pool, by_prompt) = &self.usual_of_pools[*pool];
         let usual = if own.knows(CALLS_MIN) { own } else { of_pool };
-        let (used, took_us) = match facts.end {
-            End::Called(called) => (called.charged.into(), called.took_us),
-            _ => usual.guess(&Asked { size, price: terms.price, length: by_prompt.length(&size) }),
+        let ((used, took_us), leeway) = match facts.end {
+            End::Called(called) => ((called.charged.into(), called.took_us), None),
+            _ => {
+                let share = by_prompt.share(&size) * usual.without_chance(of_pool);
+                let asked = Asked { size, price: terms.price, share };
+                (usual.guess(&asked), Some(usual.leeway(&asked)))
+            }
         };
         let arrival = Arrival {
             at_us: entry.at_us,
@@ -218,6 +224,7 @@ impl Arrivals {
             size,
             used,
             took_us,
+            leeway,
             is_inside,
             is_first,
         };

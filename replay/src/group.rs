@@ -1,6 +1,7 @@
 //! A group of one node without network, disk or clock: the shipped lease holder, policy and ledger, and the messages between them. It holds
 //! no rule of admission.
 
+use crate::guess::Guesses;
 use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply};
 use ledger::holder::{LeaseHolder, WaitId, WaitOutcome};
 use ledger::model::{NodeId, PoolId, PoolLimits, TenantLimits, TimeRule, TimeRuleChange, TimedSubject};
@@ -23,6 +24,12 @@ const LOOK_US: u64 = 20_000;
 const REST_US_MAX: u64 = 100_000;
 /// The leader rests for so long after a round with nothing in it.
 const EMPTY_ROUND_US: u64 = 1_000;
+/// An entry with so many operations may have left others for the next one.
+const FULL_ENTRY: usize = 100;
+/// A step is longer by itself for each so many who wait.
+const WAITING_FOR_STEP: u64 = 150;
+/// The longest step of a run is so many times [`Setup::step_us`].
+pub const STEPS_MAX: u64 = 5;
 /// Only the permits of lost processes go by it, and none is lost here.
 const REQUEST_US_MAX: u64 = 3_600_000_000;
 
@@ -37,8 +44,10 @@ pub struct Setup {
     pub rules: Vec<(TimeRule, Hours)>,
     /// By which quotas begin anew.
     pub calendar: Calendar,
-    /// Node and leader talk only so often, since their messages are most of the work; 0: as often as they do.
+    /// Node and leader talk only so often, and less often while many wait, since their messages are most of the work; 0: as often as they do.
     pub step_us: u64,
+    /// What is made of the answers that are guessed.
+    pub guesses: Guesses,
 }
 
 /// The group. Its times are those of the wall clock of the records.
@@ -53,6 +62,10 @@ pub(crate) struct Group {
     pub(crate) now_us: u64,
     /// How long a round takes.
     pub(crate) round_us: u64,
+    /// How many requests wait.
+    pub(crate) waiting: usize,
+    /// How many of them would have gone by the end of a step, where the run goes in steps: as many as went after the last one.
+    pub(crate) behind: usize,
     /// Messages that the leader has not taken up.
     contacts: Vec<Contact>,
     /// The replies of the round in flight, and when they come.
@@ -82,6 +95,8 @@ impl Group {
             origin_us: now_us.saturating_sub(UP_FOR_US),
             now_us,
             round_us: 0,
+            waiting: 0,
+            behind: 0,
             contacts: Vec::new(),
             replies: Vec::new(),
             replied_us: 0,
@@ -133,6 +148,11 @@ impl Group {
         }
     }
 
+    /// For how long node and leader are silent after a round. Each round looks at all who wait, and a long queue changes slowly.
+    pub(crate) fn step_us(&self) -> u64 {
+        self.setup.step_us * (self.waiting as u64 / WAITING_FOR_STEP).clamp(1, STEPS_MAX)
+    }
+
     /// When the next thing happens by itself.
     pub(crate) fn next_us(&self) -> u64 {
         let round_us = if self.contacts.is_empty() { self.wake_us.max(self.free_us) } else { self.free_us };
@@ -150,6 +170,7 @@ impl Group {
             for reply in std::mem::take(&mut self.replies) {
                 decided.extend(self.holder.reply(now, &reply));
             }
+            self.behind = if self.setup.step_us > 0 { decided.len() } else { 0 };
             self.send();
         }
         if self.now_us >= self.look_us.max(self.silent_us) {
@@ -178,9 +199,11 @@ impl Group {
         let mut plan = self.policy.plan(now, self.clock.stamp(now), &self.state, std::mem::take(&mut self.contacts));
         self.free_us = self.now_us + EMPTY_ROUND_US;
         if !plan.ops.is_empty() {
+            // An entry has room for only so many, and a step must not be what limits them.
+            let step_us = if plan.ops.len() < FULL_ENTRY { self.step_us() } else { 0 };
             let applied = self.apply(std::mem::take(&mut plan.ops));
             self.replies = self.policy.finish(&self.state, plan, &applied);
-            (self.replied_us, self.silent_us) = (self.now_us + self.round_us.max(1), self.now_us + self.setup.step_us);
+            (self.replied_us, self.silent_us) = (self.now_us + self.round_us.max(1), self.now_us + step_us);
             self.free_us = self.replied_us.max(self.silent_us);
         }
         let wake = self.policy.wake(now, &self.clock, &self.state);

@@ -1,15 +1,24 @@
-//! What a request would have used that was never served: as those of its kind did that were, the latest ones most.
+//! What a request would have used that was never served: as those of its kind did that were, the latest ones most. The length of its answer is
+//! what is usual in its model for prompts of its size, times how its stream differs from others. So a stream that is refused for hours still
+//! follows what the others show of those hours.
 
 use ledger::model::Spend;
 use store::usage::decisions::{Amounts, Called, Size};
 
-/// What is left of the weight of all earlier calls with each new one: of a stream, and of a class of prompts.
-const KEPT: f64 = 0.998;
-const KEPT_OF_CLASS: f64 = 0.9995;
+/// What is left of the weight of all earlier calls with each new one: of a stream, of a class of prompts, and of a whole model.
+const KEPT: f64 = 0.999;
+const KEPT_OF_CLASS: f64 = 0.99;
+const KEPT_LATELY: f64 = 0.995;
+
+/// By how much guessed answers may be off, all in one direction. On the Azure trace of 2023 their sum is 2 % off as a rule.
+const LEEWAY: f64 = 0.05;
 
 /// Prompts fall into so many classes by their size, four for each doubling; a class says little until it has so many calls.
 const CLASSES: usize = 96;
-const CLASS_CALLS: f64 = 10.0;
+const CLASS_CALLS: f64 = 2.0;
+
+/// A stream is taken to be as all others unless it differs by more than chance does: by so many times the variance of its mean.
+const CHANCE: f64 = 2.0;
 
 /// How long a call is taken to last where none of its model was seen.
 const BLIND_US: u64 = 1_000_000;
@@ -20,8 +29,8 @@ pub(crate) struct Asked {
     pub(crate) size: Size,
     /// A thousand tokens that are read, and that are written.
     pub(crate) price: Option<[u64; 2]>,
-    /// How long answers to such prompts are beside those to all; see [`ByPrompt`].
-    pub(crate) length: f64,
+    /// How much of what is reserved answers to such prompts use; see [`ByPrompt`].
+    pub(crate) share: f64,
 }
 
 /// How much of what they reserve the answers of a model use, by the size of their prompts: these tell one kind of work from another.
@@ -29,6 +38,8 @@ pub(crate) struct Asked {
 pub(crate) struct ByPrompt {
     /// Calls, tokens of answers as reserved, and as used; the last are those of all classes.
     sums: Vec<[f64; 3]>,
+    /// Tokens of the latest answers as they were expected, and as used.
+    lately: [f64; 2],
 }
 
 /// Weighted sums over served calls.
@@ -38,15 +49,58 @@ pub(crate) struct Usual {
     /// Prompt tokens, answer tokens and money: as they would be without anything known of these calls, and as they were charged.
     expected: [f64; 3],
     charged: [f64; 3],
+    /// Squares of how far the length of each answer was from that of the stream.
+    scatter: f64,
     /// For a line from the length of an answer to its time.
     took: f64,
     output_squared: f64,
     output_by_took: f64,
 }
 
+/// By how much the use of a request that was never served may be off.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Leeway {
+    /// Tokens of its answer.
+    pub output_tokens: u64,
+    /// What these cost.
+    pub cost_nano_usd: u64,
+    /// How long they take.
+    pub took_us: u64,
+}
+
+/// What a run makes of guesses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Guesses {
+    /// It takes them as they are.
+    #[default]
+    Likely,
+    /// Each answer is shorter by its leeway.
+    Shorter,
+    /// Each is longer.
+    Longer,
+}
+
+impl Guesses {
+    /// What a request uses, and for how long it runs.
+    pub(crate) fn of(self, used: Spend, took_us: u64, leeway: Leeway) -> (Spend, u64) {
+        let moved = match self {
+            Self::Likely => return (used, took_us),
+            Self::Shorter => u64::saturating_sub,
+            Self::Longer => u64::saturating_add,
+        };
+        let used = Spend {
+            tokens: moved(used.tokens, leeway.output_tokens),
+            output_tokens: moved(used.output_tokens, leeway.output_tokens),
+            cost_nano_usd: moved(used.cost_nano_usd, leeway.cost_nano_usd),
+            ..used
+        };
+        (used, moved(took_us, leeway.took_us))
+    }
+}
+
 impl Default for ByPrompt {
     fn default() -> Self {
-        Self { sums: vec![[0.0; 3]; CLASSES + 1] }
+        Self { sums: vec![[0.0; 3]; CLASSES + 1], lately: [0.0; 2] }
     }
 }
 
@@ -55,27 +109,43 @@ impl ByPrompt {
         (((size.prompt_tokens.max(1) as f64).log2() * 4.0) as usize).min(CLASSES - 1)
     }
 
-    pub(crate) fn note(&mut self, size: &Size, called: &Called) {
-        let more = [1, size.reserved.output_tokens, called.charged.output_tokens].map(|amount| amount as f64);
+    /// Learns from a call of a stream whose answers are `own` times as long as those of others.
+    pub(crate) fn note(&mut self, size: &Size, own: f64, called: &Called) {
+        let (reserved, used) = (size.reserved.output_tokens as f64 * own, called.charged.output_tokens as f64);
+        let expected = reserved * self.of_class(size);
         for place in [Self::class(size), CLASSES] {
-            self.sums[place].iter_mut().zip(more).for_each(|(sum, more)| *sum = *sum * KEPT_OF_CLASS + more);
+            let sums = self.sums[place].iter_mut().zip([1.0, reserved, used]);
+            sums.for_each(|(sum, more)| *sum = *sum * KEPT_OF_CLASS + more);
         }
+        let lately = self.lately.iter_mut().zip([expected, used]);
+        lately.for_each(|(sum, more)| *sum = *sum * KEPT_LATELY + more);
     }
 
-    /// Above 1 where answers to prompts of this size are longer than others.
-    pub(crate) fn length(&self, size: &Size) -> f64 {
+    /// How much of what is reserved for them the answers to prompts of this size use.
+    pub(crate) fn share(&self, size: &Size) -> f64 {
+        self.of_class(size) * self.drift()
+    }
+
+    fn of_class(&self, size: &Size) -> f64 {
         let ([calls, reserved, used], [_, all_reserved, all_used]) = (self.sums[Self::class(size)], self.sums[CLASSES]);
-        if reserved == 0.0 || all_used == 0.0 {
+        if all_reserved == 0.0 || all_used == 0.0 {
             return 1.0;
         }
-        (calls * (used / reserved) / (all_used / all_reserved) + CLASS_CALLS) / (calls + CLASS_CALLS)
+        let of_all = all_used / all_reserved;
+        if reserved == 0.0 { of_all } else { (calls * used / reserved + CLASS_CALLS * of_all) / (calls + CLASS_CALLS) }
+    }
+
+    /// Above 1 where the latest answers were longer than their classes and streams would have them: each of these learns seldom.
+    fn drift(&self) -> f64 {
+        let [expected, used] = self.lately;
+        if expected > 0.0 { used / expected } else { 1.0 }
     }
 }
 
 impl Asked {
     fn tokens(&self) -> [f64; 2] {
         let [prompt, output] = halves(self.size.reserved);
-        [prompt, output * self.length]
+        [prompt, output * self.share]
     }
 
     /// What so many tokens cost by its price; where that is not one of tokens, what was expected.
@@ -95,10 +165,27 @@ impl Usual {
         let add = |sum: &mut f64, more: f64| *sum = *sum * KEPT + more;
         self.expected.iter_mut().zip(expected).for_each(|(sum, more)| add(sum, more));
         self.charged.iter_mut().zip(charged).for_each(|(sum, more)| add(sum, more));
+        self.scatter = self.scatter * KEPT * KEPT + (output - asked_output * self.length()).powi(2);
         add(&mut self.calls, 1.0);
         add(&mut self.took, took);
         add(&mut self.output_squared, output * output);
         add(&mut self.output_by_took, output * took);
+    }
+
+    /// How many times as long its answers are as those of others to such prompts.
+    pub(crate) fn length(&self) -> f64 {
+        if self.expected[1] > 0.0 { self.charged[1] / self.expected[1] } else { 1.0 }
+    }
+
+    /// What is to be made of its length, as a factor, for the part of its difference from `all` that is chance. Source: James and Stein,
+    /// "Estimation with quadratic loss", 1961.
+    pub(crate) fn without_chance(&self, all: &Self) -> f64 {
+        let (own, difference) = (self.length(), self.length() - all.length());
+        if own == 0.0 || difference == 0.0 || self.expected[1] == 0.0 {
+            return 1.0;
+        }
+        let by_chance = (CHANCE * self.scatter / (self.expected[1] * difference).powi(2)).min(1.0);
+        1.0 - by_chance * difference / own
     }
 
     /// Whether it has seen so many calls that they say something.
@@ -121,6 +208,17 @@ impl Usual {
             cost_nano_usd: like(2, asked.cost([prompt, output])).round() as u64,
         };
         (used, self.took_us(output))
+    }
+
+    /// By how much that guess may be off.
+    pub(crate) fn leeway(&self, asked: &Asked) -> Leeway {
+        let [(likely, likely_us), (longer, longer_us)] =
+            [1.0, 1.0 + LEEWAY].map(|times| self.guess(&Asked { share: asked.share * times, ..*asked }));
+        Leeway {
+            output_tokens: longer.output_tokens.saturating_sub(likely.output_tokens),
+            cost_nano_usd: longer.cost_nano_usd.saturating_sub(likely.cost_nano_usd),
+            took_us: longer_us.saturating_sub(likely_us),
+        }
     }
 
     fn took_us(&self, output: f64) -> u64 {
@@ -151,7 +249,7 @@ mod tests {
 
     fn asked(prompt_tokens: u64, cap: u64) -> Asked {
         let size = Size { prompt_tokens, reserved: amounts(prompt_tokens, cap, 0), ..Size::default() };
-        Asked { size, price: Some([2_000, 10_000]), length: 1.0 }
+        Asked { size, price: Some([2_000, 10_000]), share: 1.0 }
     }
 
     #[test]
@@ -166,16 +264,19 @@ mod tests {
         let (used, took_us) = usual.guess(&asked(1_000, 2_000));
         assert_eq!(used, amounts(1_100, 1_000, 6_100).into());
         assert!(took_us.abs_diff(10_300_000) < 10, "{took_us}");
+        let leeway = usual.leeway(&asked(1_000, 2_000));
+        assert_eq!((leeway.output_tokens, leeway.cost_nano_usd, leeway.took_us.div_ceil(1_000)), (50, 250, 500));
+        assert_eq!(Guesses::Shorter.of(used, took_us, leeway).0, amounts(1_100, 950, 5_850).into());
     }
 
     #[test]
     fn long_prompts_with_short_answers_are_told_from_short_ones_with_long_answers() {
         let mut by_prompt = ByPrompt::default();
         for (prompt, output) in [(100, 300), (4_000, 100)].repeat(1_000) {
-            by_prompt
-                .note(&asked(prompt, 1_000).size, &Called { charged: amounts(prompt, output, 0), ..Called::default() });
+            let called = Called { charged: amounts(prompt, output, 0), ..Called::default() };
+            by_prompt.note(&asked(prompt, 1_000).size, 1.0, &called);
         }
-        let lengths = [100, 4_000, 700].map(|prompt| (by_prompt.length(&asked(prompt, 1_000).size) * 10.0).round());
-        assert_eq!(lengths, [15.0, 5.0, 10.0]);
+        let lengths = [100, 4_000, 700].map(|prompt| (by_prompt.share(&asked(prompt, 1_000).size) * 100.0).round());
+        assert_eq!(lengths, [30.0, 10.0, 20.0]);
     }
 }

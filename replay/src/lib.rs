@@ -14,7 +14,8 @@ mod tally;
 
 pub use arrivals::{Arrival, Arrivals, Batch, Recorded, Stream};
 pub use bindings::{Bindings, LimitUse};
-pub use group::Setup;
+pub use group::{STEPS_MAX, Setup};
+pub use guess::{Guesses, Leeway};
 pub use party::{KeyPriority, Party, UsedBefore};
 pub use run::{Replayed, Run};
 pub use tally::Tally;

@@ -14,8 +14,8 @@ pub(crate) struct Rounds {
     pub(crate) waits_us: Vec<u64>,
     /// When calls ended.
     pub(crate) ends: Vec<(usize, u64)>,
-    /// When requests went that had waited for a permit.
-    pub(crate) grants: Vec<(usize, u64)>,
+    /// When requests went that had waited for a permit, and when they had asked.
+    pub(crate) grants: Vec<((usize, u64), u64)>,
     known_us: Option<u64>,
 }
 
@@ -25,9 +25,10 @@ impl Rounds {
         if !self.grants.is_empty() {
             self.ends.sort_unstable();
         }
-        let since_end = |grant: &(usize, u64)| {
+        let since_end = |(grant, asked_us): &((usize, u64), u64)| {
             let end = self.ends[..self.ends.partition_point(|end| end <= grant)].last()?;
-            (end.0 == grant.0).then(|| grant.1 - end.1).filter(|idle_us| *idle_us <= MOST_US)
+            // Who came after the last end has waited for something else: a permit that a node had kept.
+            (end.0 == grant.0 && end.1 >= *asked_us).then(|| grant.1 - end.1).filter(|idle_us| *idle_us <= MOST_US)
         };
         let idle_us: Vec<u64> = self.grants.iter().filter_map(since_end).collect();
         if idle_us.len() >= SEEN_MIN {
@@ -58,7 +59,7 @@ mod tests {
         rounds.waits_us = vec![40_000; 30];
         for at_us in (1..=30).map(|second| second * 1_000_000) {
             rounds.ends.extend([(1, at_us), (0, at_us + 2_900)]);
-            rounds.grants.push((1, at_us + 3_000));
+            rounds.grants.extend([((1, at_us + 3_000), at_us - 1), ((1, at_us + 50_000), at_us + 49_000)]);
         }
         assert_eq!(rounds.usual_us(), 3_000);
     }

@@ -172,7 +172,7 @@ impl Run {
 
     fn wait(&mut self, id: WaitId, mut one: Try, pool: PoolId) {
         let depth = self.depths.entry((one.arrival.node, pool, one.priority)).or_default();
-        if *depth >= self.group.setup.queue_depth {
+        if *depth >= self.group.setup.queue_depth + self.group.behind {
             self.group.holder.leave(id);
             return self.refuse_for_pool(&one, None);
         }
@@ -180,10 +180,12 @@ impl Run {
         one.timer = self.set(one.arrival.at_us.saturating_add(one.arrival.wait_us_max), Timer::Timeout(id));
         self.bindings.iter_mut().for_each(|bindings| bindings.waits(one.arrival.stream, self.group.now_us));
         self.waiting.insert(id, Box::new(one));
+        self.group.waiting = self.waiting.len();
     }
 
     fn stop_waiting(&mut self, id: WaitId) -> Option<Box<Try>> {
         let one = self.waiting.remove(&id)?;
+        self.group.waiting = self.waiting.len();
         self.timers.remove(&one.timer);
         let place = (one.arrival.node, self.seats[one.arrival.stream].pool, one.priority);
         self.depths.entry(place).and_modify(|depth| *depth -= 1);
@@ -232,9 +234,12 @@ impl Run {
     fn serve(&mut self, one: &Try, ticket: Ticket, was_queued: bool) {
         let (arrival, now_us) = (&one.arrival, self.group.now_us);
         let wait_us = if was_queued || one.was_held_up { now_us.saturating_sub(arrival.at_us) } else { 0 };
+        let (used, took_us) =
+            self.group.setup.guesses.of(arrival.used, arrival.took_us, arrival.leeway.unwrap_or_default());
         if arrival.is_inside {
             let tally = &mut self.tallies[arrival.stream];
-            tally.charge(arrival.used);
+            tally.charge(used);
+            tally.guessed += u64::from(arrival.leeway.is_some());
             if arrival.is_first {
                 tally.serve(wait_us);
             }
@@ -246,8 +251,8 @@ impl Run {
             limit.into_iter().for_each(|limit| bindings.bound(limit, Some(wait_us), windows.day));
         }
         // The leader hears of its end half a step late, on average.
-        let took_us = arrival.took_us.saturating_sub(self.group.setup.step_us / 2);
-        self.set(now_us.saturating_add(took_us), Timer::End(Box::new((ticket, arrival.used, arrival.stream))));
+        let took_us = took_us.saturating_sub(self.group.step_us() / 2);
+        self.set(now_us.saturating_add(took_us), Timer::End(Box::new((ticket, used, arrival.stream))));
     }
 
     fn refuse_for_pool(&mut self, one: &Try, dimension: Option<Dimension>) {

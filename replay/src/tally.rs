@@ -16,6 +16,8 @@ pub struct Tally {
     pub waited: u64,
     /// How long these waited together.
     pub wait_us: u64,
+    /// Those that were served with an answer that is guessed.
+    pub guessed: u64,
     /// Tokens that were charged.
     pub tokens: u64,
     /// What they cost.
@@ -25,12 +27,14 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub(crate) fn refuse(&mut self) {
+    /// Counts one that is refused.
+    pub fn refuse(&mut self) {
         self.requests += 1;
         self.refused += 1;
     }
 
-    pub(crate) fn serve(&mut self, wait_us: u64) {
+    /// Counts one that is served after so long.
+    pub fn serve(&mut self, wait_us: u64) {
         self.requests += 1;
         if wait_us > 0 {
             self.waited += 1;
@@ -50,6 +54,7 @@ impl Tally {
         self.requests += other.requests;
         self.refused += other.refused;
         self.waited += other.waited;
+        self.guessed += other.guessed;
         self.wait_us = self.wait_us.saturating_add(other.wait_us);
         self.tokens = self.tokens.saturating_add(other.tokens);
         self.cost_nano_usd = self.cost_nano_usd.saturating_add(other.cost_nano_usd);

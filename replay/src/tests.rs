@@ -21,7 +21,14 @@ const MIDNIGHT_US: u64 = 20_811 * 24 * HOUR_US;
 
 fn setup() -> Setup {
     let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
-    Setup { order, queue_depth: 1_000, rules: Vec::new(), calendar: Calendar::utc(), step_us: 0 }
+    Setup {
+        order,
+        queue_depth: 1_000,
+        rules: Vec::new(),
+        calendar: Calendar::utc(),
+        step_us: 0,
+        guesses: Guesses::Likely,
+    }
 }
 
 fn key(number: u8) -> Scope {
@@ -217,4 +224,59 @@ fn what_a_limit_refused_asks_again_and_what_else_was_refused_does_not() {
     let Recorded { tallies, guessed, refused_otherwise, .. } = arrivals.end();
     assert_eq!((tallies[0].requests, tallies[0].refused, tallies[0].cost_nano_usd), (4, 3, 6));
     assert_eq!((guessed, refused_otherwise), (3, 2));
+}
+
+/// Two keys ask a hundred times a slot each, for answers of which the second key's are three times as long. That key is refused from the
+/// twentieth slot on, while all answers become longer by a half.
+#[test]
+fn a_key_that_is_refused_for_long_follows_what_others_show_of_that_time() {
+    let terms = Terms { model: Some("m".into()), pool: Some("m".into()), wait_ms_max: 5_000, ..Terms::default() };
+    let head =
+        |key| Head { who: Who { key: Some([key; 16]), ..Who::default() }, terms: terms.clone(), ..Head::default() };
+    let refused = Head {
+        limit: Some(Box::new(LimitMet::unknown(key(2).into(), Dimension::Requests))),
+        refusal: Some(Box::new(Refusal { status: 429, reason: "any".into(), sentence: "".into() })),
+        ..head(2)
+    };
+    let size = Size { reserved: Amounts { tokens: 1_050, output_tokens: 1_000, ..AMOUNTS }, ..SIZE };
+    let slot = |nth: u64| {
+        let entry = |at: u64| {
+            let usual = [100, 300][at as usize % 2] * (20 + nth.saturating_sub(20).min(10)) / 20;
+            let output_tokens = usual * (50 + at * 37 % 100) / 100;
+            let charged = Amounts { tokens: 50 + output_tokens, output_tokens, ..AMOUNTS };
+            let (head, end) = match at % 2 {
+                1 if nth >= 20 => (2, End::Refused(Refused::default())),
+                head => (head as usize, End::Called(Called { charged, ..Called::default() })),
+            };
+            let facts = Facts { size: Some(size), wait: Wait::default(), end };
+            Entry { request: [at as u8; 16], call: 0, head, node: 1, at_us: MIDNIGHT_US + nth * SLOT_US + at, facts }
+        };
+        let heads = vec![head(1), head(2), refused.clone()];
+        Slot { number: MIDNIGHT_US / SLOT_US + nth, heads, entries: (0..200).map(entry).collect() }
+    };
+    let batch = Arrivals::new(MIDNIGHT_US..u64::MAX).batch(&(0..40).map(slot).collect::<Vec<_>>());
+    let guessed: Vec<_> = batch.arrivals.iter().filter(|one| one.leeway.is_some()).collect();
+    let [first, last] = [guessed[0], guessed[1_999]].map(|one| one.used.output_tokens);
+    assert!(first.abs_diff(300) <= 9 && last.abs_diff(450) <= 14, "{first} {last}");
+    let tokens = [Guesses::Shorter, Guesses::Likely, Guesses::Longer].map(|guesses| {
+        let parties = [1, 2].map(|key| party(key, 5, PoolLimits::default())).into();
+        let tallies = run(Setup { guesses, ..setup() }, parties, batch.arrivals.iter().copied()).tallies;
+        assert_eq!((tallies[0].guessed, tallies[1].guessed), (0, 2_000));
+        tallies[1].tokens
+    });
+    let leeway: u64 = guessed.iter().map(|one| one.used.output_tokens).sum::<u64>() / 20;
+    assert!(tokens.windows(2).all(|pair| (pair[1] - pair[0]).abs_diff(leeway) < leeway / 20), "{tokens:?} {leeway}");
+}
+
+#[test]
+fn steps_hold_nobody_up_where_more_come_in_one_than_an_entry_takes() {
+    let quotas = Quotas::default().with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(1 << 40)));
+    // Ten thousand a second for 15 s, of which nine thousand may pass.
+    let tokens = Some(BucketLimit { rate: Rate::per_sec(900_000), burst: 900_000 });
+    let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
+    let party = Party { tenants: vec![limits], ..party(1, 5, PoolLimits { tokens, ..PoolLimits::default() }) };
+    let setup = Setup { step_us: 100_000, queue_depth: 100_000, ..setup() };
+    let arrivals = steady(0, 100, 150_000);
+    let tally = run(setup, vec![party], arrivals).tallies.remove(0);
+    assert!(tally.refused == 0 && tally.wait_us_of(100) < 2 * SECOND_US, "{} {}", tally.refused, tally.wait_us_of(100));
 }

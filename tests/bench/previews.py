@@ -1,7 +1,9 @@
 """`make bench-preview ONLY=previews`: is a preview what then really happens? Each third of a trace is one recorded day, sent BENCH_SPEED (4) times as
-quickly by four keys. Two gateways get the same day, each under its own limits; each then previews the limits of the other."""
+quickly by four keys. Two gateways get the same day, each under its own limits; each then previews the limits of the other.
+BENCH_SEED (55) says which key sends which request."""
 
 import asyncio
+import collections
 import contextlib
 import datetime
 import os
@@ -17,6 +19,7 @@ SPEED = float(os.environ.get("BENCH_SPEED", "4"))
 KEYS = (("chat", "internal", "product", 3), ("agents", "partner", "product", 1), ("search", "standard", "data", 3), ("batch", "external", "data", 3))
 # The aims: refusals in percent of a key's requests; the median wait in percent of itself, or within what a few rounds of the leader take.
 REFUSED_PERCENT, WAIT_PERCENT, WAIT_SLACK_MS = 2, 10, 20
+MISSED = "MISSED"
 
 
 def limits_of(day: int, rows: list[Row]) -> tuple[list[str], list[str]]:
@@ -54,9 +57,13 @@ def prepare(node: Gateway, limits: list[str]) -> dict[str, str]:
     return keys
 
 
-def compared(node: Gateway, limits: list[str], real: list[tuple[str, Reply]]) -> bool:
-    """Prints what one gateway predicts of other limits, beside what the clients of the gateway with these got."""
-    preview, holds = node.run(["preview", *limits]), True
+def is_within(real: int, ends: list[int], slack: float) -> bool:
+    return min(ends) - slack <= real <= max(ends) + slack
+
+
+def compared(node: Gateway, limits: list[str], real: list[tuple[str, Reply]]) -> list[str]:
+    """Prints what one gateway predicts of other limits, beside what the clients of the gateway with these got; gives the verdict of each key."""
+    preview, verdicts = node.run(["preview", *limits]), []
     print(f"  preview of: {'; '.join(limits)}")
     for key in sorted(preview["keys"], key=lambda key: key["key"]):
         replies = [reply for name, reply in real if name == key["key"]]
@@ -64,18 +71,24 @@ def compared(node: Gateway, limits: list[str], real: list[tuple[str, Reply]]) ->
         wait_ms = statistics.median_low([reply.wait_ms for reply in replies if reply.status == 200] or [0])
         predicted = key["changed"]
         off = (predicted["refused"] - refused) * 100 / len(replies)
-        is_near = abs(off) <= REFUSED_PERCENT and abs(predicted["wait_median_ms"] - wait_ms) <= max(wait_ms * WAIT_PERCENT / 100, WAIT_SLACK_MS)
-        holds &= is_near and key["requests"] == len(replies)
+        aims = {"refused": (refused, len(replies) * REFUSED_PERCENT / 100), "wait_median_ms": (wait_ms, max(wait_ms * WAIT_PERCENT / 100, WAIT_SLACK_MS))}
+        is_near = all(is_within(was, [predicted[name]], slack) for name, (was, slack) in aims.items())
+        is_in_range = all(is_within(was, key["range"][name], slack) for name, (was, slack) in aims.items())
+        if key["requests"] != len(replies) or not (is_near or is_in_range and not key["is_close"]):
+            verdicts.append(MISSED)
+        else:
+            verdicts.append("near" if key["is_close"] else "near, and it gave a range" if is_near else "only within the range that it gave")
+        ranges = "" if key["is_close"] else " ({} to {} refused, {} to {} ms)".format(*key["range"]["refused"], *key["range"]["wait_median_ms"])
         print(
             f"    {key['key']:7}{len(replies):9}{key['happened']['refused']:10}{predicted['refused']:11}{refused:7}{off:+8.1f} %"
             f"{key['happened']['wait_median_ms']:10}{predicted['wait_median_ms']:11}{wait_ms:7}"
-            f"  {'' if is_near else 'MISSED '}{'' if key['is_confirmed'] else '(it says that it is not confirmed)'}"
+            f"  {verdicts[-1]}{ranges}{'' if key['is_confirmed'] else ' (it says that it is not confirmed)'}"
         )
-    return holds
+    return verdicts
 
 
 async def main() -> bool:
-    trace, port, chance = read_trace(), await start_model(SPEED), random.Random(55)
+    trace, port, chance = read_trace(), await start_model(SPEED), random.Random(int(os.environ.get("BENCH_SEED", "55")))
     days = [trace[third * len(trace) // 3 : (third + 1) * len(trace) // 3] for third in range(3)]
     names = [chance.choices([key[0] for key in KEYS], [key[3] for key in KEYS], k=len(rows)) for rows in days]
     limits = [limits_of(day, rows) for day, rows in enumerate(days)]
@@ -88,11 +101,12 @@ async def main() -> bool:
         replies = dict(zip(nodes, await asyncio.gather(*runs)))
         await asyncio.sleep(2)
         print(f"{'':20}{'refused':>28}{'median wait, ms':>38}\n    key     requests  recorded  predicted   real       off  recorded  predicted   real")
-        holds = True
+        verdicts: collections.Counter[str] = collections.Counter()
         for (day, side), node in nodes.items():
             print(f"day {day + 1}, recorded under: {'; '.join(limits[day][side])}")
-            holds &= compared(node, limits[day][1 - side], list(zip(names[day], replies[day, 1 - side])))
-        return holds
+            verdicts.update(compared(node, limits[day][1 - side], list(zip(names[day], replies[day, 1 - side]))))
+        print("; ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common()))
+        return MISSED not in verdicts
 
 
 sys.exit(0 if asyncio.run(main()) else "a preview is farther from what happened than it may be")

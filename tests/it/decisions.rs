@@ -285,6 +285,7 @@ async fn a_preview_changes_nothing_and_is_what_then_happens() {
         (&json!(7), &json!(24_000_000_000_u64)),
         "{back}"
     );
+    assert_eq!((&back["is_close"], &back["all"]["range"]["refused"]), (&json!(true), &json!([0, 0])), "{back}");
     // Over both days the limits were not those of today.
     let both = preview(&["pool set m --concurrent 9"]).await;
     assert!(

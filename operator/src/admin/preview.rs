@@ -16,9 +16,9 @@ use changes::Changes;
 use compared::{Compared, by_key, summary};
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
-use replay::Stream;
+use replay::{Guesses, Stream};
 use serde_json::{Value, json as value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use store::written::moment;
 
 /// Days that are replayed where nobody says.
@@ -45,8 +45,17 @@ pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Reque
         changes.add(change).await?;
     }
     let (scenarios, left_out) = ([Scenario::default(), changes.scenario], changes.left_out);
-    let outcome = admin.replays.run(&today, &scenarios, (time, most)).await?;
-    let keys = by_key(&outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team);
+    let outcome = admin.replays.run(&today, &scenarios, (time.clone(), most)).await?;
+    let mut keys = of_two_runs(&outcome, team);
+    // A replay in steps takes too long to be made twice.
+    if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.leans_on_guesses()) {
+        let extremes = [Guesses::Shorter, Guesses::Longer].map(|guesses| Scenario { guesses, ..scenarios[1].clone() });
+        let again = admin.replays.run(&today, &extremes, (time, most)).await?;
+        let mut again: BTreeMap<_, _> = of_two_runs(&again, team).into_iter().collect();
+        for (id, key) in &mut keys {
+            key.at_extremes = again.remove(id).map(|both| [both.today, both.changed]);
+        }
+    }
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
     let named: Vec<(String, &Compared)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
     let all = Compared::sum(keys.iter().map(|(_, key)| key));
@@ -62,13 +71,25 @@ pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Reque
     if !left_out.is_empty() {
         notes.push(format!("It cannot tell what {} would do, and leaves that out.", listed(&left_out, 10)));
     }
+    let open: Vec<String> = named.iter().filter(|(_, key)| !key.is_close()).map(|(name, _)| name.clone()).collect();
+    if !open.is_empty() {
+        notes.push(format!(
+            "For {} it cannot tell closely: much depends on answers that are guessed, or on a few requests more or less that wait long.",
+            listed(&open, 5)
+        ));
+    }
     notes.extend(team.is_none().then(|| guesses(&outcome, &today, &scenarios[1])).into_iter().flatten());
     let shown = value!({
         "from": moment(outcome.time.start), "to": moment(outcome.time.end), "summary": summary(&all, &named), "notes": notes,
-        "is_confirmed": named.iter().all(|(_, key)| key.is_confirmed()), "requests_touched": touched, "all": all.shown(),
+        "is_confirmed": named.iter().all(|(_, key)| key.is_confirmed()), "is_close": open.is_empty(),
+        "requests_touched": touched, "all": all.shown(),
         "keys": lines.collect::<Vec<Value>>(), "more_keys": keys.len().saturating_sub(KEYS_MAX),
     });
     Ok(json(StatusCode::OK, &shown))
+}
+
+fn of_two_runs(outcome: &Outcome, team: Option<[u8; 16]>) -> Vec<([u8; 16], Compared)> {
+    by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team)
 }
 
 /// The names of keys, in their order; the id of one that is gone.
@@ -130,7 +151,7 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
     }
     if outcome.step_us > 0 {
         let step = crate::span(outcome.step_us);
-        notes.push(format!("So many requests are decided in steps of {step}: a wait may be off by that much."));
+        notes.push(format!("So many requests are decided in steps of up to {step}: a wait may be off by that much."));
     }
     if !today.has_limits {
         notes.push("No limit counts, since scheduling.enabled is false.".to_owned());

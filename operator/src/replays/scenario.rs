@@ -6,7 +6,7 @@ use crate::time_rule_views::{hours, own_limits};
 use engine::App;
 use engine::admission::Options;
 use ledger::model::{BucketLimit, PoolLimits, Rate, Scope, TimeRule, TimedKind, TimedSubject};
-use replay::Setup;
+use replay::{Guesses, Setup};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +39,8 @@ pub(crate) struct Scenario {
     pub(crate) rules: BTreeMap<Arc<str>, Option<TimeRule>>,
     /// Values that rules by time leave as they are.
     pub(crate) kept: BTreeSet<(TimedSubject, TimedKind)>,
+    /// What is made of answers that are guessed.
+    pub(crate) guesses: Guesses,
     /// Whether it is noted what each limit does.
     pub(crate) is_watched: bool,
 }
@@ -108,6 +110,7 @@ impl Today {
             rules: rules.collect(),
             calendar: calendar.clone(),
             step_us,
+            guesses: scenario.guesses,
         }
     }
 }

@@ -76,8 +76,13 @@ fn shown(preview: &Value) -> String {
     let row = |one: &Value| {
         let each = |field: &str, shown: &dyn Fn(&Value) -> String| {
             let [happened, today, changed] = ["happened", "today", "changed"].map(|run| shown(&one[run][field]));
+            let [least, most] = [0, 1].map(|end| &one["range"][field][end]);
+            let range = match one["is_close"] == false && least != most {
+                true => format!(" ({} to {})", shown(least), shown(most)),
+                false => String::new(),
+            };
             format!(
-                "{today} -> {changed}{}",
+                "{today} -> {changed}{range}{}",
                 if happened == today || one["is_confirmed"] == true {
                     String::new()
                 } else {

@@ -14,6 +14,13 @@ const REFUSED_SLACK: u64 = 2;
 const WAIT_PERCENT: u64 = 10;
 const WAIT_SLACK_US: u64 = 50_000;
 
+/// A figure is told closely whose whole range is within those percentages of it, or within this.
+const CLOSE_SLACK_US: u64 = 20_000;
+/// The median may be any wait between these, in percent of the served requests, since so many may be decided otherwise.
+const AROUND_MEDIAN: [u64; 2] = [50 - REFUSED_PERCENT, 50 + REFUSED_PERCENT];
+/// With fewer guessed answers than one in so many, no error of theirs moves a key's figures by as much.
+const GUESSED_OF: u64 = 10;
+
 /// Keys that a sentence names.
 const NAMED: usize = 3;
 
@@ -23,6 +30,10 @@ pub(in crate::admin) struct Compared {
     pub(in crate::admin) happened: Tally,
     pub(in crate::admin) today: Tally,
     pub(in crate::admin) changed: Tally,
+    /// The same with guessed answers at their shortest and at their longest, where that was tried.
+    pub(super) at_extremes: Option<[Tally; 2]>,
+    /// By how much steps may move a wait.
+    step_us: u64,
 }
 
 /// Adds up the streams of each key, of one team alone where that is given; who is changed most comes first. `today` and `changed` are
@@ -36,6 +47,7 @@ pub(in crate::admin) fn by_key(
     let streams = outcome.recorded.streams.iter().enumerate();
     for (at, stream) in streams.filter(|(_, stream)| team.is_none() || stream.who.team == team) {
         let key = keys.entry(stream.who.key.unwrap_or_default()).or_default();
+        key.step_us = outcome.step_us;
         key.happened.add(&outcome.recorded.tallies[at]);
         key.today.add(&today[at]);
         key.changed.add(&changed[at]);
@@ -53,6 +65,10 @@ impl Compared {
             sum.happened.add(&one.happened);
             sum.today.add(&one.today);
             sum.changed.add(&one.changed);
+            if let Some(extremes) = &one.at_extremes {
+                sum.at_extremes.get_or_insert_default().iter_mut().zip(extremes).for_each(|(sum, one)| sum.add(one));
+            }
+            sum.step_us = one.step_us;
             sum
         })
     }
@@ -60,9 +76,39 @@ impl Compared {
     /// Whether the replay under today's limits comes to what happened.
     pub(in crate::admin) fn is_confirmed(&self) -> bool {
         let Self { happened, today, .. } = self;
-        let (real_us, replayed_us) = (happened.wait_us_of(50), today.wait_us_of(50));
-        happened.refused.abs_diff(today.refused) <= (happened.requests * REFUSED_PERCENT / 100).max(REFUSED_SLACK)
-            && real_us.abs_diff(replayed_us) <= (real_us * WAIT_PERCENT / 100).max(WAIT_SLACK_US)
+        let (real_us, [least_us, most_us]) = (happened.wait_us_of(50), AROUND_MEDIAN.map(|at| today.wait_us_of(at)));
+        let slack_us = (real_us * WAIT_PERCENT / 100).max(WAIT_SLACK_US + self.step_us);
+        happened.refused.abs_diff(today.refused) <= self.refused_slack()
+            && real_us.abs_diff(real_us.clamp(least_us, most_us)) <= slack_us
+    }
+
+    /// Whether so many are served with guessed answers under the changed limits that the error of those may show.
+    pub(super) fn leans_on_guesses(&self) -> bool {
+        self.changed.guessed * GUESSED_OF >= self.changed.requests.max(1)
+    }
+
+    /// Whether refusals and the median wait under the changed limits are known as closely as a replay is confirmed.
+    pub(super) fn is_close(&self) -> bool {
+        let ([refused, waits_us], median_us) = (self.ranges(), self.changed.wait_us_of(50));
+        let slack_us = (median_us * WAIT_PERCENT / 100).max(CLOSE_SLACK_US + self.step_us);
+        (self.at_extremes.is_some() || !self.leans_on_guesses())
+            && refused.iter().all(|end| end.abs_diff(self.changed.refused) <= self.refused_slack())
+            && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
+    }
+
+    /// The least and the most that refusals and the median wait may be under the changed limits.
+    fn ranges(&self) -> [[u64; 2]; 2] {
+        let ends = |first: [u64; 2], of: fn(&Tally) -> u64| {
+            self.at_extremes.iter().flatten().map(of).fold(first, |[least, most], one| [least.min(one), most.max(one)])
+        };
+        [
+            ends([self.changed.refused; 2], |tally| tally.refused),
+            ends(AROUND_MEDIAN.map(|at| self.changed.wait_us_of(at)), |tally| tally.wait_us_of(50)),
+        ]
+    }
+
+    fn refused_slack(&self) -> u64 {
+        (self.happened.requests * REFUSED_PERCENT / 100).max(REFUSED_SLACK)
     }
 
     pub(super) fn more_refused(&self) -> u64 {
@@ -81,7 +127,9 @@ impl Compared {
                 "cost_nano_usd": tally.cost_nano_usd,
             })
         };
+        let [refused, waits_us] = self.ranges();
         json!({
+            "range": { "refused": refused, "wait_median_ms": waits_us.map(|us| us / 1_000) }, "is_close": self.is_close(),
             "requests": self.happened.requests, "more_refused": self.more_refused(), "served_after_all": self.served_after_all(),
             "happened": shown(&self.happened), "today": shown(&self.today), "changed": shown(&self.changed),
             "is_confirmed": self.is_confirmed(),
@@ -129,4 +177,50 @@ pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
         (then, now) => format!(" It would have cost {} instead of {}.", money(then), money(now)),
     };
     format!("{first} {waits}{cost}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// So many that are refused, and so many that wait for each of these milliseconds.
+    fn tally(refused: u64, waits: &[(u64, u64)]) -> Tally {
+        let mut tally = Tally::default();
+        (0..refused).for_each(|_| tally.refuse());
+        waits.iter().for_each(|(count, ms)| (0..*count).for_each(|_| tally.serve(ms * 1_024)));
+        tally
+    }
+
+    fn compared(changed: Tally) -> Compared {
+        Compared { happened: tally(0, &[(1_000, 0)]), changed, ..Compared::default() }
+    }
+
+    #[test]
+    fn a_median_between_short_and_long_waits_is_a_range() {
+        assert!(compared(tally(0, &[(400, 0), (600, 4_096)])).is_close());
+        let shown = compared(tally(0, &[(490, 0), (510, 4_096)])).shown();
+        assert_eq!((&shown["is_close"], &shown["range"]["wait_median_ms"]), (&json!(false), &json!([0, 4_194])));
+        let happened = tally(0, &[(510, 0), (490, 4_096)]);
+        let replayed = |short| Compared {
+            happened: happened.clone(),
+            today: tally(0, &[(short, 0), (1_000 - short, 4_096)]),
+            ..Compared::default()
+        };
+        assert!(replayed(490).is_confirmed() && !replayed(450).is_confirmed());
+    }
+
+    #[test]
+    fn refusals_that_lean_on_guesses_are_close_only_where_those_change_little() {
+        let refusing = |refused: u64| tally(refused, &[(1_000 - refused, 0)]);
+        let mut changed = refusing(100);
+        changed.guessed = 300;
+        let between = |ends: Option<[u64; 2]>| {
+            let shown =
+                Compared { at_extremes: ends.map(|ends| ends.map(refusing)), ..compared(changed.clone()) }.shown();
+            json!([shown["is_close"], shown["range"]["refused"]])
+        };
+        assert_eq!(between(Some([80, 120])), json!([true, [80, 120]]));
+        assert_eq!(between(Some([70, 110])), json!([false, [70, 110]]));
+        assert_eq!(between(None), json!([false, [100, 100]]));
+    }
 }
