@@ -9,7 +9,7 @@ NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas sim-replicas sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -118,6 +118,12 @@ kinds: ## pictures, speech, reranking and more by the official SDKs and Open Web
 
 names: ## the lints and tests of tokligence-names, with its real model (skipped where the model hub cannot be reached)
 	@$(MAKE) --no-print-directory -C names check
+
+replicas: ## three nodes in front of two real engines, llama.cpp with a tiny model (skipped where that cannot be had)
+	@CARGO="$(CARGO)" sh tests/replicas/run.sh
+
+sim-replicas: ## simulated engines behind the ledger and behind four other routers, side by side on TRACES (5) traces
+	TRACES=$(or $(TRACES),5) $(CARGO) test --workspace --test replicas -- --test-threads 1
 
 sdk: ## the official OpenAI, Anthropic and Google Python SDKs against the gateway (skipped when pip cannot reach its registry)
 	@CARGO="$(CARGO)" sh tests/sdk/run.sh

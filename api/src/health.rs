@@ -4,7 +4,7 @@ use crate::reply::json_response;
 use axum::body::Body;
 use engine::app::App;
 use engine::board::Health;
-use engine::metrics::{findings, targets};
+use engine::metrics::{findings, replicas, targets};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use serde_json::json;
@@ -53,6 +53,7 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
     match app.metrics.render(&*app.board, &app.identity) {
         Ok(mut text) => {
             targets::write(&mut text, &app.pools, &app.routing_policy.circuits);
+            replicas::write(&mut text, &app.replicas);
             findings::write(&mut text, &app.findings.kinds(), &app.journal);
             let mut response = Response::new(Body::from(text));
             let text_form = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

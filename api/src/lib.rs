@@ -21,6 +21,7 @@ mod reply;
 mod request_rules;
 mod responses;
 mod routes;
+mod scaler;
 mod server;
 mod settlement;
 mod sockets;

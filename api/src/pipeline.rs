@@ -17,6 +17,7 @@ mod identify;
 mod market;
 mod person;
 mod read;
+mod replicas;
 mod route;
 mod verdict;
 

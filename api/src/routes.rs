@@ -2,7 +2,7 @@
 //! arrival (id, clock) > panics become 500 > route > what is known of the request becomes headers.
 
 use crate::inference::{context, infer};
-use crate::{counting, health, models, origins, reply, responses, sockets};
+use crate::{counting, health, models, origins, reply, responses, scaler, sockets};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
@@ -54,6 +54,12 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/health/live", get(|| async { health::live() }))
         .route("/health/ready", get(|State(app): Shared| async move { health::ready(&app) }))
         .route("/metrics", get(|State(app): Shared| async move { health::metrics(&app).await }))
+        .route(
+            scaler::PATH,
+            post(|State(app): Shared, Path(call): Path<String>, body: Body| async move {
+                scaler::answer(app, &call, body).await
+            }),
+        )
         .fallback(unknown)
         .method_not_allowed_fallback(wrong_method)
         .with_state(app)

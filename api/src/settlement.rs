@@ -7,7 +7,7 @@ use dialects::chat::{AnswerSummary, Basis, HostedCalls, Units, Usage};
 use dialects::kinds::{Kind, Measure, Told};
 use engine::admission::Admitted;
 use engine::app::App;
-use engine::circuits::Probe;
+use engine::circuits::{Circuits, Probe};
 use engine::error::Error;
 use engine::gate::{Gate, Passed};
 use engine::marketplace::{Deal, TAKEN_BACK};
@@ -160,7 +160,8 @@ impl Call {
         // Rates may hold less of a prompt than it has.
         let reserved = admitted.spend.tokens.max(terms.prompt_tokens.saturating_add(admitted.spend.output_tokens));
         let wait = admitted.wait;
-        let circuits = app.routing_policy.circuits.clone();
+        // One replica that fails says nothing of the others; its checks stand in for a circuit.
+        let circuits = if admitted.replica().is_some() { Circuits::off() } else { app.routing_policy.circuits.clone() };
         let gate = Gate::new(admitted, (target.clone(), probe), circuits);
         Self {
             reserved,

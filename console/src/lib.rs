@@ -24,6 +24,7 @@ mod people;
 mod playground;
 mod preview;
 mod question;
+mod replicas;
 mod requests;
 mod scope_page;
 mod sign_in;

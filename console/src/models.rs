@@ -89,6 +89,7 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
     let path = format!("/models/{}", part(name));
     let model = view.admin.see(&path).await?;
     let (now, prices) = tokio::join!(crate::model_now::part_of_page(view, name, &model), view.admin.get("/prices"));
+    let (replicas, guarantees) = crate::replicas::parts(view, name, &model).await;
     let is_ours = model["from"] != "file";
     let settings = |table: &Value| -> Markup {
         let all = table.as_object().into_iter().flatten().filter(|(key, _)| *key != "targets");
@@ -97,6 +98,7 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
     let live = html! {
         p.quiet { "Set in " (from(&model["from"])) "." }
         (now)
+        (replicas)
         h2 { "Settings" } (settings(&model["set"]))
         @for target in entries(&model["set"], "targets") { h3 { "Target " (text(&target["name"])) } (settings(target)) }
         h2 { "Price" } (price(&prices, name))
@@ -104,6 +106,7 @@ pub(crate) async fn one(view: &View, name: &str) -> Result<Page, Refused> {
     let limits =
         [("tokens_per_min", "Tokens a minute"), ("rpm", "Requests a minute"), ("concurrent", "Requests at once")];
     let still = html! {
+        (guarantees)
         section { h2 { "Limits" } (form(view, &format!("put /pools/{}", part(name)), &html! {
             div.fields { @for (name, label) in limits { (field(label, &format!("{name}:count"), "as it is")) } }
             button { "Set them" }

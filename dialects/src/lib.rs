@@ -29,6 +29,7 @@ pub mod openai;
 pub mod own;
 pub mod person;
 mod pieces;
+pub mod prefixes;
 pub mod refusal;
 mod refused_parts;
 pub mod repeatable;

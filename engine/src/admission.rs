@@ -17,6 +17,7 @@ pub use start::{NodeLedger, Options, Seed, StartError};
 
 pub use crate::refusal::{LimitOwner, Refusal, Shortfall};
 use base::clock;
+use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};
 use ledger::model::{Counted, Epoch, Incarnation, Spend, TenantLimits};
 use std::fmt;
@@ -89,6 +90,11 @@ impl Admitted {
         self.queue_position = self.queue_position.or(of_target.queue_position);
         self.of_target = Some(Box::new(of_target));
         self
+    }
+
+    /// The replica that it has room on.
+    pub fn replica(&self) -> Option<ReplicaId> {
+        self.held.as_ref()?.1.replica()
     }
 
     /// Says whether the request head may be written right now (rule g); false means: ask again.

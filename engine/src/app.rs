@@ -14,6 +14,7 @@ use crate::marketplace::Marketplace;
 use crate::metrics::Metrics;
 use crate::priority::{Priorities, TimedPriorities};
 use crate::refused_requests::RefusedRequests;
+use crate::replicas::Replicas;
 use crate::routing::{BadPool, Pools};
 use crate::running_calls::RunningCalls;
 use crate::screening::Firewall;
@@ -109,6 +110,8 @@ pub struct App {
     pub webhook: Option<Webhook>,
     /// Models, and the targets that serve them.
     pub pools: Pools,
+    /// The replicas of those that have any.
+    pub replicas: Replicas,
     pub prices: Arc<dyn Prices>,
     /// Calls providers.
     pub client: Client,
@@ -175,6 +178,7 @@ impl App {
             firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
             metrics: parts.metrics,
             pools,
+            replicas: Replicas::default(),
             prices: parts.prices,
             routing_policy: RoutingPolicy {
                 retries: Retries::new(&config.upstream),

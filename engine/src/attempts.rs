@@ -5,8 +5,10 @@ mod choice;
 mod home;
 mod regions;
 mod repeats;
+mod replicas;
 
 pub use repeats::{Repeat, Repeats};
+pub use replicas::ReplicaAttempts;
 
 use crate::admission::{Admission, AlternativeTargets};
 use crate::circuits::{CircuitStatus, Circuits, Probe};
@@ -126,6 +128,7 @@ pub struct Attempts {
     /// Numbers the upstream calls, over all pools.
     pub calls: u8,
     pub repeats: Repeats,
+    pub replicas: ReplicaAttempts,
     /// Models that are left to fall back on.
     fallback: std::vec::IntoIter<Arc<str>>,
     /// The conversation that it belongs to.
@@ -225,6 +228,7 @@ impl Attempts {
 
     /// A call of the target failed in a way that another call may mend.
     pub fn failed(&mut self, chosen: &ChosenTarget, failed: FinalFailure) {
+        self.replicas.failed.extend(self.replicas.at.take().map(|replica| replica.id));
         if self.has_called() {
             self.retries += 1;
             self.again += u32::from(self.called.contains(&chosen.number));
@@ -264,6 +268,7 @@ impl Attempts {
         self.called.clear();
         self.unfit.clear();
         self.suppliers.clear();
+        self.replicas = ReplicaAttempts::default();
         (self.turn, self.retries, self.again) = (None, 0, 0);
         Some(model)
     }
@@ -288,7 +293,7 @@ impl Attempts {
 
     /// Whether another call may mend a failure of this one.
     pub fn has_others(&self, pool: &Pool, routing_policy: &RoutingPolicy) -> bool {
-        self.has_choice(pool) || routing_policy.retries.same_target_max > 0
+        self.has_choice(pool) || pool.replicas.is_some() || routing_policy.retries.same_target_max > 0
     }
 
     /// Whether anything failed yet.

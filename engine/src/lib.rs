@@ -27,6 +27,8 @@ pub mod priority;
 pub mod refusal;
 pub mod refused_requests;
 pub mod rejected_clients;
+pub mod replica_watch;
+pub mod replicas;
 pub mod request_context;
 pub mod routing;
 pub mod running_calls;

@@ -64,6 +64,8 @@ pub struct Pool {
     pub label: Arc<str>,
     /// Who serves it.
     pub targets: Vec<Arc<Target>>,
+    /// How the replicas of its one target are found, if that has any.
+    pub replicas: Option<Arc<config::Replicas>>,
     rotation: Rotation,
     weights: Vec<u32>,
     /// Models that are tried in order when this one fails.
@@ -208,6 +210,7 @@ impl Pool {
         Ok(Self {
             label: label.into(),
             targets: built.collect::<Result<Vec<_>, String>>()?,
+            replicas: (pool.replicas.find != config::FindReplicas::Off).then(|| Arc::new(pool.replicas.clone())),
             rotation: Rotation::new(&weights),
             weights,
             fallback: pool.fallback.iter().map(|model| model.as_str().into()).collect(),
@@ -454,6 +457,18 @@ impl Target {
             supplier: Some(supplier),
             ..Self::new(&format!("marketplace:{}", target.upstream_model), &target, false, None)?
         })
+    }
+
+    /// Its base URL, if it has an address.
+    pub fn base(&self) -> Option<&Url> {
+        if let Place::Http { base, .. } = &self.place { Some(base) } else { None }
+    }
+
+    /// Adds the key that it is called with, if it has one.
+    pub(crate) fn put_key(&self, headers: &mut http::HeaderMap) {
+        if let Place::Http { credentials, .. } = &self.place {
+            credentials.in_force().credential.into_iter().for_each(|credential| credential.put(headers));
+        }
     }
 
     /// Whether a supplier is to be found for it first.

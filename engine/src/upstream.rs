@@ -26,6 +26,7 @@ pub use trial::KeyTrial;
 use crate::admission::Admission;
 use crate::error::Error;
 use crate::gate::Gate;
+use crate::replicas::Replica;
 use crate::routing::credential::{Credential, PreviousCredential};
 use crate::routing::{CallFailure, Cause, Place, Pool, Target, pace};
 use bytes::Bytes;
@@ -79,7 +80,7 @@ impl Client {
     /// [`Error::UpstreamUnreachable`] when there is no connection, [`Error::UpstreamCut`] when it breaks, [`Error::UpstreamClosed`] when it
     /// had been idle and was just closed,
     /// [`Error::UpstreamTimeout`] when no answer comes in time.
-    pub async fn send(
+    pub fn send(
         &self,
         target: &Target,
         path: &str,
@@ -87,9 +88,25 @@ impl Client {
         body: Payload,
         gate: Gate,
         deadline: Instant,
+    ) -> impl Future<Output = Result<Answer, Error>> {
+        self.send_at((target, None), path, headers, body, gate, deadline)
+    }
+
+    /// As [`Self::send`], to one replica of the target where one is given.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn send_at(
+        &self,
+        (target, replica): (&Target, Option<&Replica>),
+        path: &str,
+        headers: HeaderMap,
+        body: Payload,
+        gate: Gate,
+        deadline: Instant,
     ) -> Result<Answer, Error> {
         let (base, credentials) = match &target.place {
-            Place::Http { base, credentials } => (base, credentials),
+            Place::Http { base, credentials } => (replica.map_or(base, |replica| &replica.base), credentials),
             Place::Loopback if gate.pass() => return Ok(loopback::answer(&body.joined())),
             Place::Loopback | Place::Marketplace => return Err(Error::UpstreamUnreachable),
         };

@@ -109,6 +109,7 @@ fn request(tenants: Tenants) -> Request {
         weight: 1_500,
         tenant: None,
         tenants,
+        replica: None,
     }
 }
 

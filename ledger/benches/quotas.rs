@@ -92,6 +92,7 @@ impl Rig {
                 weight: 1_500,
                 tenant: Some(tenants[0].scope),
                 tenants: tenants.clone(),
+                replica: None,
             };
             QueuedRequest { seq: self.seq, request, waited_us: 0 }
         });

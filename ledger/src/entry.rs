@@ -4,6 +4,7 @@
 mod amounts;
 mod halves;
 mod messages;
+mod replicas;
 mod session;
 
 pub use messages::{
@@ -12,6 +13,7 @@ pub use messages::{
 };
 
 pub use amounts::{Amounts, PoolReport, RateReport, Refund};
+pub use replicas::{Guarantee, Prefix, Reading, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaTerms};
 pub use session::SessionStart;
 
 use crate::model::{
@@ -117,6 +119,31 @@ pub enum Op {
         spend: Spend,
         /// The limits of the caller.
         tenants: Tenants,
+    },
+    /// As `Reserve`, with room on one replica of the pool. Only in groups of level 6.
+    Place {
+        /// For whom.
+        who: LeaseId,
+        /// The request's number, given by its node.
+        seq: u64,
+        /// Of which pool.
+        pool: PoolId,
+        /// As in `Reserve`.
+        spend: Spend,
+        /// The limits of the caller.
+        tenants: Tenants,
+        /// On which replica.
+        replica: ReplicaId,
+        /// What it needs there.
+        need: Arc<ReplicaNeed>,
+    },
+    /// Changes what is known of the replicas of a pool. Only in groups of level 6.
+    Replicas {
+        /// The pool's label.
+        pool: Arc<str>,
+        /// What changes.
+        #[serde(flatten)]
+        change: ReplicaChange,
     },
     /// Reserves a caller's limits for many requests, which their node then admits by itself.
     Lend {
@@ -545,4 +572,6 @@ pub struct Hold {
     pub counted: Counted,
     /// What it holds of a caller's limits, if it is a slice of all of them.
     pub slice: Option<CallerAmounts>,
+    /// The replica that it has room on; the node must report its end.
+    pub replica: Option<ReplicaId>,
 }

@@ -155,6 +155,7 @@ impl Node {
         };
         let app = App::new(&api, parts)?;
         tokio::spawn(app.clone().renew_tokens());
+        tokio::spawn(engine::replica_watch::run(app.clone(), capacity.leader().clone()));
         app.caches.read().await;
         let admin_key = revealed("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);

@@ -8,6 +8,7 @@ use ledger::entry::{
 };
 use ledger::model::{Epoch, PoolId, Priority, Spend, Windows};
 use ledger::time::{Boot, Stamp};
+use std::sync::Arc;
 
 impl From<&Contact> for peer::Contact {
     fn from(contact: &Contact) -> Self {
@@ -80,6 +81,7 @@ impl From<&QueuedRequest> for peer::QueuedRequest {
             tenant: request.tenant.as_ref().map(Into::into),
             tenants: request.tenants.iter().map(Into::into).collect(),
             waited_us: *waited_us,
+            replica: request.replica.as_deref().map(Into::into),
         }
     }
 }
@@ -98,6 +100,7 @@ impl TryFrom<peer::QueuedRequest> for QueuedRequest {
                 output_tokens: queued.output_tokens,
             },
             weight: queued.weight,
+            replica: queued.replica.map(TryInto::try_into).transpose()?.map(Arc::new),
             tenant: queued.tenant.map(TryInto::try_into).transpose()?,
             tenants: queued.tenants.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
         };

@@ -11,7 +11,9 @@ mod limits;
 mod messages;
 mod op;
 mod outcome;
+mod replicas;
 mod report;
+pub mod scaler;
 mod time_rules;
 
 pub use error::DecodeError;

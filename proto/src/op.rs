@@ -4,9 +4,10 @@ use crate::limits::{degraded_mode, quota_kind};
 use crate::pb::{self, op::Kind};
 use crate::report::{caller_amounts_from, caller_amounts_to};
 use crate::{DecodeError, malformed, required};
-use ledger::entry::{Entry, Op, ProbeId, ProviderReport, SessionStart};
-use ledger::model::{CircuitLimits, Credential, FirewallRules, Incarnation, ModelList, NodeId, PoolId, Spend};
+use ledger::entry::{Entry, LeaseId, Op, ProbeId, ProviderReport, ReplicaId, SessionStart};
+use ledger::model::{CircuitLimits, Credential, FirewallRules, Incarnation, ModelList, NodeId, PoolId, Spend, Tenants};
 use ledger::time::Stamp;
+use std::sync::Arc;
 
 impl From<&Entry> for pb::Entry {
     fn from(entry: &Entry) -> Self {
@@ -56,16 +57,15 @@ impl From<&Op> for pb::Op {
             Op::Grant { who, pool, amounts } => {
                 Kind::Grant(pb::Grant { who: Some(who.into()), pool: pool.0, amounts: Some(amounts.into()) })
             }
-            Op::Reserve { who, seq, pool, spend, tenants } => Kind::Reserve(pb::Reserve {
-                who: Some(who.into()),
-                seq: *seq,
-                pool: pool.0,
-                tokens: spend.tokens,
-                cost_nano_usd: spend.cost_nano_usd,
-                extra_tokens: spend.extra_tokens,
-                output_tokens: spend.output_tokens,
-                tenants: tenants.iter().map(Into::into).collect(),
+            Op::Reserve { who, seq, pool, spend, tenants } => Kind::Reserve(reserve(who, *seq, *pool, spend, tenants)),
+            Op::Place { who, seq, pool, spend, tenants, replica, need } => Kind::Place(pb::Place {
+                reserve: Some(reserve(who, *seq, *pool, spend, tenants)),
+                replica: replica.0,
+                need: Some((&**need).into()),
             }),
+            Op::Replicas { pool, change } => {
+                Kind::Replicas(pb::Replicas { pool: pool.as_ref().to_owned(), change: Some(change.into()) })
+            }
             Op::Lend { who, seq, amounts, tenants } => {
                 let (tokens, amounts) = caller_amounts_to(*amounts);
                 let tenants = tenants.iter().map(Into::into).collect();
@@ -229,6 +229,17 @@ impl TryFrom<pb::Op> for Op {
                 },
                 tenants: op.tenants.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             },
+            Kind::Place(op) => {
+                let kind = Some(Kind::Reserve(required(op.reserve, "the reservation of a placement")?));
+                let Op::Reserve { who, seq, pool, spend, tenants } = (pb::Op { kind }).try_into()? else {
+                    return Err(DecodeError::UnknownEvent);
+                };
+                let need = Arc::new(required(op.need, "what a placement needs")?.try_into()?);
+                Op::Place { who, seq, pool, spend, tenants, replica: ReplicaId(op.replica), need }
+            }
+            Kind::Replicas(op) => {
+                Op::Replicas { pool: op.pool.into(), change: op.change.ok_or(DecodeError::UnknownEvent)?.try_into()? }
+            }
             Kind::Lend(op) => Op::Lend {
                 who: required(op.who, "the holder of a slice")?.into(),
                 seq: op.seq,
@@ -336,6 +347,19 @@ impl TryFrom<pb::Op> for Op {
                 by: op.by.into(),
             },
         })
+    }
+}
+
+fn reserve(who: &LeaseId, seq: u64, pool: PoolId, spend: &Spend, tenants: &Tenants) -> pb::Reserve {
+    pb::Reserve {
+        who: Some(who.into()),
+        seq,
+        pool: pool.0,
+        tokens: spend.tokens,
+        cost_nano_usd: spend.cost_nano_usd,
+        extra_tokens: spend.extra_tokens,
+        output_tokens: spend.output_tokens,
+        tenants: tenants.iter().map(Into::into).collect(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What operations gave, to protobuf and back.
 
 use crate::{DecodeError, peer, required};
-use ledger::entry::{Hold, Outcome, Retry};
+use ledger::entry::{Hold, Outcome, ReplicaId, Retry};
 use ledger::model::{Counted, Dimension, Epoch, Incarnation, PoolId, QuotaKind, Windows};
 use ledger::time::Stamp;
 use peer::outcome::Kind;
@@ -64,6 +64,7 @@ impl From<&Hold> for peer::Hold {
             quotas: hold.counted.quotas,
             slice: hold.slice.as_ref().map(Into::into),
             quarter: hold.counted.windows.quarter,
+            replica: hold.replica.map(|replica| replica.0),
         }
     }
 }
@@ -84,6 +85,7 @@ impl TryFrom<peer::Hold> for Hold {
                 quotas: hold.quotas,
             },
             slice: hold.slice.map(Into::into),
+            replica: hold.replica.map(ReplicaId),
         })
     }
 }

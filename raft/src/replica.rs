@@ -174,8 +174,8 @@ impl Machine for Replica {
         Ok(applied)
     }
 
-    /// Shape: one byte of form, 16 bytes of digest (little-endian), the state in bincode. The form is one that every build reads
-    /// which the group lets in.
+    /// Shape: one byte of form, 16 bytes of digest (little-endian), the state in bincode, and the replicas of models where there are
+    /// any. The form is one that every build reads which the group lets in.
     fn snapshot(&self) -> Vec<u8> {
         let form = form::of_level(self.state.level());
         let mut bytes = vec![form::mark(form)];
@@ -183,6 +183,10 @@ impl Machine for Replica {
         // The state holds nothing that bincode cannot write, and a vector takes every byte.
         let encoded = form::within(form, || bincode::serde::encode_to_vec(&self.state, bincode::config::standard()));
         bytes.extend(encoded.expect("the ledger's rows are plain data"));
+        if !self.state.replicas().is_empty() {
+            let encoded = bincode::serde::encode_to_vec(self.state.replicas(), bincode::config::standard());
+            bytes.extend(encoded.expect("the ledger's rows are plain data"));
+        }
         bytes
     }
 
@@ -221,7 +225,11 @@ impl Machine for Replica {
         let form = form::of_mark(mark).ok_or_else(unknown)?;
         let (digest, encoded) = rest.split_first_chunk::<16>().ok_or_else(damaged)?;
         let decoded = form::within(form, || bincode::serde::decode_from_slice(encoded, bincode::config::standard()));
-        let (mut state, _): (State, usize) = decoded.map_err(|_| damaged())?;
+        let (mut state, read): (State, usize) = decoded.map_err(|_| damaged())?;
+        if read < encoded.len() {
+            let decoded = bincode::serde::decode_from_slice(&encoded[read..], bincode::config::standard());
+            state = state.with_replicas(decoded.map_err(|_| damaged())?.0);
+        }
         if state.settle().0 != u128::from_le_bytes(*digest) {
             return Err(Stop::new("the snapshot of the ledger does not have the digest it names"));
         }
@@ -260,6 +268,24 @@ mod tests {
         let mut other = Replica::new();
         other.restore(&replica.snapshot()).unwrap();
         assert_eq!(other.state(), replica.state());
+    }
+
+    #[test]
+    fn replicas_of_models_stand_behind_the_bytes_that_a_ledger_has_without_them() {
+        let mut replica = replica();
+        let mut apply = |index, op| {
+            let entry = Entry { proposer_term: 1, stamp: Stamp(5), ops: vec![op] };
+            replica.apply(1, index, &proto::encode(&entry)).unwrap();
+            let mut other = Replica::new();
+            other.restore(&replica.snapshot()).unwrap();
+            assert_eq!(other.state(), replica.state());
+            let rest = bincode::serde::encode_to_vec(replica.state(), bincode::config::standard()).unwrap();
+            replica.snapshot()[17..].strip_prefix(&rest[..]).unwrap().len()
+        };
+        assert_eq!(apply(2, Op::Finalize { level: 6 }), 0);
+        let addresses = vec!["10.0.0.7:8000".into()];
+        let change = ledger::entry::ReplicaChange::Found { terms: Default::default(), addresses, problem: None };
+        assert!(apply(3, Op::Replicas { pool: "gpt".into(), change }) > 0);
     }
 
     #[test]

@@ -159,6 +159,7 @@ impl Run {
             tenant: Some(seat.party.key),
             // What a caller had used before is known otherwise.
             tenants: if arrival.is_inside { seat.tenants.clone() } else { Tenants::default() },
+            replica: None,
         };
         let now = self.group.boot();
         match self.group.holder.admit(now, &request) {

@@ -12,7 +12,7 @@ use support::{ClusterBuilder, GatewayProcess, PostgresServer, TestApp};
 const MARKUP: &str = "<img src=x onerror=document.title='run'>&\"'";
 const NAME: &str = "Tom & 'Jerry' (R&D)";
 
-struct Visitor {
+pub(crate) struct Visitor {
     client: Client,
     base_url: String,
     cookie: String,
@@ -30,7 +30,7 @@ impl Visitor {
         (answer.status().as_u16(), Self { cookie, ..visitor })
     }
 
-    async fn get(&self, path: &str) -> (u16, String) {
+    pub(crate) async fn get(&self, path: &str) -> (u16, String) {
         let answer =
             self.client.get(format!("{}{path}", self.base_url)).header(COOKIE, &self.cookie).send().await.unwrap();
         assert!(answer.headers()["content-security-policy"].to_str().unwrap().starts_with("default-src 'none'"));
@@ -47,7 +47,7 @@ impl Visitor {
     }
 }
 
-async fn signed_in(app: &TestApp) -> Visitor {
+pub(crate) async fn signed_in(app: &TestApp) -> Visitor {
     Visitor::new(&app.gateway, &app.gateway.admin_key().unwrap()).await.1
 }
 

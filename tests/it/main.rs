@@ -75,6 +75,7 @@ mod queue;
 mod quotas;
 mod redis_cluster;
 mod register;
+mod replicas;
 mod reports;
 mod rescue;
 mod responses;

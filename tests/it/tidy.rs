@@ -22,7 +22,7 @@ const LAYERS: [(&str, &[&str]); 19] = [
     ("store", &["base", "dialects", "ledger", "trade"]),
     ("replay", &["ledger", "store"]),
     ("engine", &["base", "dialects", "firewall", "ledger", "net", "raft", "store", "trade"]),
-    ("api", &["base", "dialects", "engine", "firewall", "ledger", "net", "raft", "store"]),
+    ("api", &["base", "dialects", "engine", "firewall", "ledger", "net", "proto", "raft", "store"]),
     ("operator", &["base", "engine", "firewall", "ledger", "raft", "replay", "store"]),
     ("console", &["base", "store"]),
     ("node", &["api", "base", "console", "engine", "net", "operator", "raft", "store"]),

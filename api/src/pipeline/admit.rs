@@ -1,7 +1,7 @@
 //! The fourth step: the capacity that the request needs of its pool, its target and its caller.
 
 use super::decided::{self, Asking};
-use super::{Denied, ReadyRequest, RoutedRequest, market};
+use super::{Denied, ReadyRequest, RoutedRequest, market, replicas};
 use crate::quota_room::{self, Asker};
 use engine::admission::{Admitted, Ask, Path, Refusal};
 use engine::app::App;
@@ -24,6 +24,9 @@ pub(super) async fn admit(
     let admitted = loop {
         let asked = match app.marketplace.is_selling() && routed.read.caller.pass.is_none() {
             true => Box::pin(market::ask_with_room(app, &mut routed)).await,
+            false if routed.read.attempts.replicas.need.is_some() => {
+                Box::pin(replicas::ask_with_pings(app, &mut routed, &context.called)).await
+            }
             false => ask(app, &mut routed).await,
         };
         match asked {
@@ -109,6 +112,7 @@ pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Admitte
         },
         priority: read.priority,
         spend,
+        replica: read.attempts.replicas.need.clone(),
         weight: read.fit.spend.tokens.saturating_add(read.fit.spend.tokens.saturating_sub(read.fit.prompt_tokens)),
     };
     let max_wait = wait_until.saturating_duration_since(now);

@@ -2,7 +2,7 @@
 
 use super::around_call::{BrokenCall, await_first_words, await_whole, begins_by, call_terms, intent, terms};
 use super::verdict::{CallFacts, Came, Verdict, verdict};
-use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided, market};
+use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided, market, replicas};
 use crate::outgoing::Outgoing;
 use crate::relay::{self, CacheStep, Line, OnLine, Terms};
 use crate::settlement::{Call, Ending};
@@ -35,6 +35,10 @@ struct Sent {
 /// Calls the chosen target. Nothing has gone to the client when the request has to be routed again.
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<Turn, Error> {
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
+    if read.attempts.replicas.need.is_some() && !Box::pin(replicas::locate(app, &mut read, &admitted)).await {
+        read.attempts.unfit(&chosen, Error::UpstreamUnreachable);
+        return Ok(Turn::Again(read));
+    }
     let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(Turn::Again(read)) };
     let Sent { mut call, mut terms, outcome } =
         send(app, &mut read, &chosen, (admitted, probe), outgoing, context).await?;
@@ -163,6 +167,10 @@ async fn send(
     (context.left_out, context.changed) = (left_out, changed);
     let deadline = read.attempts.deadline(read.fit.found.pool.request_max);
     let (read, pool) = (&*read, &read.fit.found.pool);
+    let replica = read.attempts.replicas.at.as_deref();
+    if let Some(replica) = replica {
+        context.provider = Some(format!("{}#{}", target.name, replica.id.0).into());
+    }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
     if read.caller.pass.is_none() {
         // That of a supplier who failed before is no more.
@@ -200,9 +208,16 @@ async fn send(
     let mut outcome = match (is_here, read.asked.kind) {
         // The answer is at hand, or is asked for by whoever holds the socket.
         (true, _) => call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable),
-        (false, None) => app.client.send(target, &path, headers, body.into(), call.gate(), begins_by).await,
+        (false, None) => {
+            app.client.send_at((target, replica), &path, headers, body.into(), call.gate(), begins_by).await
+        }
         (false, Some(_)) => Box::pin(send_kind(app, (read, chosen), (&path, headers, body), &call, begins_by)).await,
     };
+    if let (Some(replica), Err(Error::UpstreamUnreachable)) = (replica, &outcome)
+        && call.passed() == Passed::NotYet
+    {
+        app.replicas.note_unreachable(&pool.label, replica.id);
+    }
     let mut broken = None;
     if let Some(answer) = outcome.as_mut().ok().filter(|_| !is_here) {
         context.id_at_provider = upstream::id_at_provider(answer.headers()).cloned();
@@ -245,7 +260,9 @@ async fn send_kind(
         }
         None => body.into(),
     };
-    app.client.send(&chosen.target, path, headers, payload, call.gate(), until).await
+    app.client
+        .send_at((&chosen.target, read.attempts.replicas.at.as_deref()), path, headers, payload, call.gate(), until)
+        .await
 }
 
 fn log_refused_key(read: &ReadRequest, chosen: &ChosenTarget) {

@@ -58,7 +58,7 @@ pub(super) async fn read(
     let head = &asked.head;
     let by_time = app.timed_priorities.of(&caller).filter(|_| caller.pass.is_none());
     let priority = priority::choose(&caller, by_time, &headers, head.service, app.priorities)?;
-    let max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
+    let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
     let model = line.as_ref().map_or(head.model.as_str(), |line| &line.asked);
     let found = match find(app, &caller, model) {
         // The group may have it since a moment ago.
@@ -104,6 +104,10 @@ pub(super) async fn read(
     let attached = attached(upload.as_deref(), line.as_deref());
     let fit = estimate_cost(app, of, &asked, (&body, attached), found, head.model.as_str().into()).await?;
     context.pool = Some(fit.found.pool.label.clone());
+    if fit.found.pool.replicas.is_some() && !app.replicas.has_ready(&fit.found.pool.label, &[]) {
+        // A replica has to start first: whoever names no time waits as long as anybody may.
+        max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
+    }
     let kept = upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
     let mut read = Box::new(ReadRequest {
         caller,

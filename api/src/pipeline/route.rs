@@ -1,6 +1,6 @@
 //! The third step: the target that is to serve the request.
 
-use super::{ReadRequest, RoutedRequest, attached, market};
+use super::{ReadRequest, RoutedRequest, attached, market, replicas};
 use crate::fit::{CostEstimate, estimate_cost};
 use engine::app::App;
 use engine::attempts::{FinalFailure, Needs};
@@ -8,6 +8,7 @@ use engine::error::Error;
 use engine::off_reactor::is_large;
 use engine::request_context::RequestContext;
 use engine::routing::Supplier;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Chooses the target: of the pool at hand, else of the pools of the models that stand behind it.
@@ -29,10 +30,23 @@ pub(super) async fn route(
             None => app.marketplace.bars(caller),
         };
         let needs = Needs { wire: asked.wire, tokens: fit.spend.tokens, waits_here, bars_suppliers };
+        let tried = &mut attempts.replicas;
+        tried.has_another = !tried.failed.is_empty() && app.replicas.has_ready(&fit.found.pool.label, &tried.failed);
         if let Some(mut chosen) = attempts.choose(&fit.found.pool, &app.routing_policy, needs) {
             if chosen.target.is_of_marketplace() {
                 match Box::pin(market::supplier(app, &read, &chosen.target)).await {
                     Ok(supplier) => chosen.target = supplier,
+                    Err(error) => {
+                        read.attempts.unfit(&chosen, error);
+                        continue;
+                    }
+                }
+            }
+            let pool = &read.fit.found.pool;
+            // An answer of the cache needs no replica.
+            if pool.replicas.is_some() && pool.targets.iter().any(|target| Arc::ptr_eq(target, &chosen.target)) {
+                match Box::pin(replicas::need(app, &read)).await {
+                    Ok(need) => read.attempts.replicas.need = Some(need),
                     Err(error) => {
                         read.attempts.unfit(&chosen, error);
                         continue;

@@ -51,6 +51,7 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
         priority: Priority(5),
         spend: Spend { tokens: RESERVED, ..Spend::default() },
         weight: RESERVED,
+        replica: None,
     };
     let ask = Ask { pool: pool.label.clone(), max_wait: Duration::ZERO, request };
     let (admitted, open) = (app.admission.admit(ask).await.unwrap(), app.journal.intent(intent(number)).unwrap());

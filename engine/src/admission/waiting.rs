@@ -528,7 +528,8 @@ mod tests {
         shared.learn_pools();
         // More than half of the burst: no node admits it from memory.
         let (spend, priority) = (Spend::tokens(600), Priority(5));
-        let request = Request { pool, priority, spend, weight: 600, tenant: None, tenants: Arc::from([]) };
+        let request =
+            Request { pool, priority, spend, weight: 600, tenant: None, tenants: Arc::from([]), replica: None };
         let first = nodes[0].group().leadership().borrow().leader.unwrap();
         // Each of the three begins to lead once, this node among them.
         for next in [first % 3 + 1, (first + 1) % 3 + 1, first] {

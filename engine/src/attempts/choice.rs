@@ -134,7 +134,7 @@ impl Attempts {
         if self.unfit.contains(&number) || !self.is_open_to(target, routing_policy, needs) {
             return None;
         }
-        let was_called = self.called.contains(&number);
+        let was_called = self.called.contains(&number) && !self.replicas.has_another;
         let is_silent = !was_called && self.has_choice(pool) && target.responsiveness.silence(now).is_some();
         let rest = target.pace.rest(needs.tokens, now);
         if let (false, false, Some(rest)) = (was_called, is_silent, rest) {

@@ -1,8 +1,9 @@
 //! The messages between nodes and the leader.
 
-use super::{Amounts, Hold, LeaseId, Report, Retry};
+use super::{Amounts, Hold, LeaseId, ReplicaNeed, Report, Retry};
 use crate::model::{ByRate, CallerAmounts, Dimension, Epoch, PoolId, Priority, Scope, Spend, Tenants, Windows};
 use crate::time::{Boot, Stamp};
+use std::sync::Arc;
 
 /// A request on its way to the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Request {
     pub tenant: Option<Scope>,
     /// The limits of the caller.
     pub tenants: Tenants,
+    /// What it needs of a replica, where its pool has replicas: only the leader gives room on them.
+    pub replica: Option<Arc<ReplicaNeed>>,
 }
 
 /// A request that waits for the leader's decision.

@@ -449,7 +449,7 @@ mod tests {
         let scope = Scope { kind: ScopeKind::Key, id };
         let limits = TenantLimits { concurrent: Some(9), quotas, ..TenantLimits::unlimited(scope, 1) };
         let (spend, tenants) = (Spend { cost_nano_usd: 5, ..Spend::tokens(100) }, Arc::from([limits]));
-        Request { pool: PoolId(0), priority: Priority(5), spend, weight: 100, tenant: None, tenants }
+        Request { pool: PoolId(0), priority: Priority(5), spend, weight: 100, tenant: None, tenants, replica: None }
     }
 
     #[test]

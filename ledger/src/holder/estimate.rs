@@ -56,7 +56,7 @@ impl LeaseHolder {
         let longest = waits.into_iter().max().unwrap_or(0).max(backlog.rest_us);
         // The backlog is as old as the last reply: refill has gone on since.
         let refill_us = longest.saturating_sub(now.0.saturating_sub(at.0));
-        let places_us = places_us(now, holding, request.priority.0, place.is_some(), ahead(&backlog.waiting[1]));
+        let places_us = places_us(now, holding, request, place.is_some(), ahead(&backlog.waiting[1]));
         // Requests are never served faster than the refill: places are short only where they are served a good deal slower.
         let dimension = match places_us {
             Some(wait_us) if refill_us == 0 || wait_us / 2 > refill_us => {
@@ -73,8 +73,10 @@ impl LeaseHolder {
 
 /// When this request may be one of those in flight: by how fast those before it were served, else by how long requests last, for `waiting`
 /// over the cluster. None where their number is not limited.
-fn places_us(now: Boot, holding: &Holding, priority: u8, is_here: bool, waiting: u64) -> Option<u64> {
-    let most = holding.terms.limits.concurrent?;
+fn places_us(now: Boot, holding: &Holding, request: &Request, is_here: bool, waiting: u64) -> Option<u64> {
+    // How many its replicas take, a node does not know.
+    let most = holding.terms.limits.concurrent.or(request.replica.as_ref().map(|_| u64::MAX))?;
+    let priority = request.priority.0;
     let known = holding.queue.wait_us(now, priority, is_here);
     let wait_us = known.unwrap_or_else(|| {
         let ahead = holding.queue.ahead(priority).max(waiting) + u64::from(!is_here);

@@ -25,7 +25,7 @@ pub use held::Held;
 mod tests;
 
 pub use crate::entry::Request;
-use crate::entry::{Amounts, End, Hold, LeaseId, QueuedRequest, Retry};
+use crate::entry::{Amounts, End, Hold, LeaseId, QueuedRequest, ReplicaId, Retry};
 use crate::model::{
     Counted, Dimension, Epoch, Incarnation, NodeId, PoolId, PoolTerms, Scope, Spend, TenantLimits, Tenants, Windows,
 };
@@ -61,6 +61,7 @@ pub struct Ticket {
     left: RemainingQuota,
     source: TicketSource,
     send_by: Boot,
+    replica: Option<ReplicaId>,
 }
 
 /// What is left of a caller's quotas beside an admitted request, as far as its node knows.
@@ -201,6 +202,11 @@ impl Ticket {
         self.seq
     }
 
+    /// The replica that it has room on.
+    pub fn replica(&self) -> Option<ReplicaId> {
+        self.replica
+    }
+
     /// What is left of its caller's quotas.
     pub fn left(&self) -> RemainingQuota {
         self.left
@@ -321,10 +327,10 @@ impl LeaseHolder {
         // without limits needs the lease, too: without one, the node may not know which keys were revoked.
         let cost = holding.cost(request.spend);
         let leased = self.up && (!self.rules.holder_checks_expiry || now < self.lease_until);
-        let is_green = leased && !holding.contended && holding.covers(cost);
+        let is_green = leased && !holding.contended && holding.covers(cost) && request.replica.is_none();
 
         // The same holds for the limits of its caller, if it has any.
-        let is_lendable = self.caller_slices.may_hold(&request.tenants);
+        let is_lendable = request.replica.is_none() && self.caller_slices.may_hold(&request.tenants);
         let caller_slice = if !holding.contended && is_lendable && !request.tenants.is_empty() {
             // Slices count for whole days.
             let days = Windows { quarter: 0, ..self.ledger_windows };
@@ -357,6 +363,7 @@ impl LeaseHolder {
                 left: caller_slice.map(|(_, left)| left).unwrap_or_default(),
                 source: TicketSource::Lease,
                 send_by: self.send_by(now),
+                replica: None,
             });
         }
 
@@ -541,8 +548,10 @@ impl LeaseHolder {
         let mut unacked = Unacked::default();
         unacked.touch();
         self.absorbed.push((waiting.seq, unacked));
-        if hold.tenants {
-            self.held.insert(waiting.seq, waiting.request.tenants.iter().any(TenantLimits::frees_something));
+        let is_held = hold.tenants || hold.replica.is_some();
+        if is_held {
+            let frees = hold.replica.is_some() || waiting.request.tenants.iter().any(TenantLimits::frees_something);
+            self.held.insert(waiting.seq, frees);
         }
         Some(Ticket {
             pool: waiting.request.pool,
@@ -551,7 +560,8 @@ impl LeaseHolder {
             slot,
             spent,
             since: now,
-            seq: hold.tenants.then_some(waiting.seq),
+            seq: is_held.then_some(waiting.seq),
+            replica: hold.replica,
             worst: waiting.request.spend,
             left: self.caller_slices.learn_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,

@@ -47,6 +47,7 @@ impl OwnShares {
     pub(super) fn could_take(&self, request: &Request) -> bool {
         let limits = self.pools.get(&request.pool).and_then(|share| share.limits);
         request.tenants.is_empty()
+            && request.replica.is_none()
             && limits.is_some_and(|limits| PoolTerms::from(limits).never_fits(request.spend).is_none())
     }
 }
@@ -261,12 +262,13 @@ impl LeaseHolder {
             left: RemainingQuota::default(),
             source,
             send_by: Boot(now.0 + SEND_WITHIN_US),
+            replica: None,
         };
         if is_open {
             self.own_shares.without_limits += 1;
             return Some(ticket(Amounts::default(), 0, TicketSource::Nothing));
         }
-        if !request.tenants.is_empty() {
+        if !request.tenants.is_empty() || request.replica.is_some() {
             return None;
         }
         let slot = self.own_shares.pools.get_mut(&request.pool)?.take(now, cost, self.rules)?;

@@ -1,7 +1,9 @@
 //! From the outcomes of a round to the replies.
 
 use super::{Plan, Policy, ReceivedContact, Waiter};
-use crate::entry::{Amounts, Applied, Backlog, LeaderDecision, LeaseId, Outcome, PoolReply, Reply, Retry, SliceRecall};
+use crate::entry::{
+    Amounts, Applied, Backlog, Hold, LeaderDecision, LeaseId, Outcome, PoolReply, Reply, Retry, SliceRecall,
+};
 use crate::model::{CallerAmounts, Dimension, NodeId, PoolId, Scope};
 use crate::state::State;
 use crate::time::Boot;
@@ -231,8 +233,9 @@ impl Policy {
 fn grants_not_started(state: &State, node: NodeId) -> impl Iterator<Item = (u64, LeaderDecision)> + '_ {
     let open = state.nodes.get(&node).into_iter().flat_map(|row| row.open.iter().map(move |open| (row.epoch, open)));
     let attached = open.filter(|(epoch, (_, reservation))| reservation.attached && reservation.epoch == *epoch);
-    attached.map(|(epoch, (&seq, reservation))| {
-        let hold = reservation.hold();
+    attached.map(move |(epoch, (&seq, reservation))| {
+        let replica = state.who(node).and_then(|who| state.replica_of(who, seq)).map(|(_, replica)| replica);
+        let hold = Hold { replica, ..reservation.hold() };
         (seq, LeaderDecision::Granted { epoch, hold, position: None, aged: false })
     })
 }

@@ -7,6 +7,7 @@
 
 mod finish;
 mod grants;
+mod placement;
 mod queue;
 mod queues;
 mod recall;
@@ -15,10 +16,11 @@ mod windows;
 #[cfg(test)]
 mod tests;
 
-use crate::entry::{CallerSliceRequest, Contact, LeaderDecision, LeaseId, Op, QueuedRequest, Request};
+use crate::entry::{CallerSliceRequest, Contact, LeaderDecision, LeaseId, Op, QueuedRequest, ReplicaId, Request};
 use crate::model::{CallerAmounts, NodeId, PoolId, Scope, Windows};
-use crate::state::State;
+use crate::state::{RequestKey, State};
 use crate::time::{Boot, LEASE_US, LedgerClock, RENEW_US, Stamp};
+use placement::Placer;
 use queue::Waiter;
 use queues::Queues;
 use recall::Recalls;
@@ -143,6 +145,8 @@ pub struct Plan {
     /// Slices of callers' limits that were requested, and those that are proposed.
     slices: Vec<(LeaseId, CallerSliceRequest)>,
     lends: Vec<(usize, LeaseId, u64)>,
+    /// Requests on replicas whose ends are in this round.
+    ended: BTreeSet<RequestKey>,
     planned: Boot,
 }
 
@@ -196,7 +200,7 @@ impl Policy {
         self.follow_recalls(stamp, &mut plan);
 
         // Those who wait come before slices: a slice only saves messages.
-        self.serve_queues(now, &mut forecast, &mut plan);
+        self.serve_queues(now, state, &mut forecast, &mut plan);
         self.grant(&mut plan, &mut forecast, lease_requests);
         self.lend(&mut plan, stamp, state);
 
@@ -209,20 +213,27 @@ impl Policy {
     }
 
     /// Proposes reservations for the heads of all queues, as far as the forecast covers them.
-    fn serve_queues(&mut self, now: Boot, forecast: &mut grants::Forecast<'_>, plan: &mut Plan) {
+    fn serve_queues(&mut self, now: Boot, state: &State, forecast: &mut grants::Forecast<'_>, plan: &mut Plan) {
         // Slices of quotas are reservations, too: half of an entry is kept for them, if there are so many.
         let reserves_max = RESERVES_MAX - plan.slices.len().min(RESERVES_MAX / 2);
         let Queues { by_pool, places, .. } = &mut self.queues;
         for (&pool, queue) in by_pool {
             queue.age(now, &self.config);
+            if let Some(placer) = Placer::new(state, pool, &plan.ended) {
+                let most = reserves_max.saturating_sub(plan.reserves.len());
+                for (waiter, replica) in placer.serve(queue, (now, &self.config), forecast, most) {
+                    places.remove(&(waiter.node, waiter.seq));
+                    plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter, Some(replica));
+                }
+            }
             // A head that does not fit saves up: whatever is behind it waits, however small.
-            while let Some(head) = queue.head(&self.config) {
+            while let Some(head) = queue.head(&self.config).filter(|head| head.request.replica.is_none()) {
                 if plan.reserves.len() >= reserves_max || !forecast.take(pool, head.request.spend) {
                     break;
                 }
                 let Some(waiter) = queue.pop(&self.config) else { break };
                 places.remove(&(waiter.node, waiter.seq));
-                plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter);
+                plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter, None);
             }
         }
     }
@@ -238,7 +249,11 @@ impl Policy {
             let (Some(head), Some(pool)) = (queue.head(&self.config), state.pools.get(&id)) else { continue };
             if let Some(filled) = pool.filled_for(head.request.spend, state.rules_in_force()) {
                 let opens = pool.rests_until(state.stamp(), state.rules).unwrap_or_default();
-                at(clock.boot_at(filled.max(opens)).max(now));
+                let when = clock.boot_at(filled.max(opens));
+                // Room on a replica comes with a message, not with time.
+                if when > now || head.request.replica.is_none() {
+                    at(when.max(now));
+                }
             }
         }
         // Nodes that have to give quotas back may send nothing more: parked requests do not wait for them for ever.
@@ -311,6 +326,7 @@ impl Policy {
         }
         for end in &contact.report.ends {
             self.leave(who.node, end.seq);
+            plan.ended.extend(state.replica_of(who, end.seq).map(|_| (who.node, who.incarnation, end.seq)));
         }
         for pool in &contact.report.pools {
             plan.touched.insert((who.node, pool.pool));
@@ -349,7 +365,7 @@ impl Policy {
         plan.touched.insert((node, request.pool));
         let since = Boot(now.0.saturating_sub(waited_us));
         let class = self.config.aged(request.priority.0, waited_us);
-        self.requeue(Waiter { node, seq, request, since, known_since: now, class, position: None });
+        self.requeue(Waiter { node, seq, request, since, known_since: now, class, position: None, passed_since: None });
     }
 
     fn requeue(&mut self, waiter: Waiter) {
@@ -401,11 +417,15 @@ impl Policy {
 }
 
 impl Plan {
-    fn reserve(&mut self, who: Option<LeaseId>, waiter: Waiter) {
+    fn reserve(&mut self, who: Option<LeaseId>, waiter: Waiter, replica: Option<ReplicaId>) {
         let Some(who) = who else { return };
         self.touched.insert((waiter.node, waiter.request.pool));
         let Request { pool, spend, ref tenants, .. } = waiter.request;
-        let op = Op::Reserve { who, seq: waiter.seq, pool, spend, tenants: tenants.clone() };
+        let (seq, tenants) = (waiter.seq, tenants.clone());
+        let op = match replica.zip(waiter.request.replica.clone()) {
+            Some((replica, need)) => Op::Place { who, seq, pool, spend, tenants, replica, need },
+            None => Op::Reserve { who, seq, pool, spend, tenants },
+        };
         self.reserves.push((self.ops.len(), who, waiter));
         self.ops.push(op);
     }

@@ -31,6 +31,14 @@ pub(super) struct Waiter {
     pub(super) class: usize,
     /// Its place when it came, from 1; none while that is not known.
     pub(super) position: Option<u32>,
+    /// Since when it lets others pass, for the replica that knows its prompt.
+    pub(super) passed_since: Option<Boot>,
+}
+
+impl Waiter {
+    fn team(&self) -> Option<Scope> {
+        self.request.replica.as_ref()?.team
+    }
 }
 
 type QueuePosition = (Boot, NodeId, u64);
@@ -40,6 +48,8 @@ type QueuePosition = (Boot, NodeId, u64);
 pub(super) struct Queue {
     classes: Vec<PriorityClass>,
     places: BTreeMap<(NodeId, u64), (usize, Option<Scope>, QueuePosition)>,
+    /// Requests for replicas, by their teams and then in their order.
+    of_teams: BTreeSet<(Scope, usize, QueuePosition)>,
     /// Among priorities.
     virtual_now: u64,
     /// When its requests were last checked for aging.
@@ -74,7 +84,7 @@ struct TenantQueue {
 impl Queue {
     pub(super) fn new(levels: u8) -> Self {
         let classes = (0..levels.max(1)).map(|_| PriorityClass::default()).collect();
-        Self { classes, places: BTreeMap::new(), virtual_now: 0, aged: Boot(0) }
+        Self { classes, places: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: Boot(0) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -102,6 +112,7 @@ impl Queue {
         let tenant = waiter.request.tenant;
         self.remove(waiter.node, waiter.seq);
         self.places.insert((waiter.node, waiter.seq), (waiter.class, tenant, place));
+        self.of_teams.extend(waiter.team().map(|team| (team, waiter.class, place)));
         let class = &mut self.classes[waiter.class];
         class.owns = own_bit(waiter.request.priority.0) | if class.length == 0 { 0 } else { class.owns };
         class.length += 1;
@@ -116,7 +127,16 @@ impl Queue {
         class.length -= 1;
         class.count(&waiter, u64::saturating_sub);
         class.forget_past();
+        if let Some(team) = waiter.team() {
+            self.of_teams.remove(&(team, waiter.class, place));
+        }
         Some(waiter)
+    }
+
+    /// The most urgent request of a team that waits for a replica.
+    pub(super) fn first_of_team(&self, team: Scope) -> Option<&Waiter> {
+        let &(of, _, (_, node, seq)) = self.of_teams.range((team, 0, QueuePosition::default())..).next()?;
+        self.get(node, seq).filter(|_| of == team)
     }
 
     /// The request that is next, by the discipline.
@@ -303,8 +323,18 @@ mod tests {
     fn waiter(seq: u64, tenant: u8) -> Waiter {
         let tenant = Some(Scope { kind: ScopeKind::Key, id: [tenant; 16] });
         let (spend, priority) = (Spend::tokens(100), Priority(0));
-        let request = Request { pool: PoolId(0), priority, spend, weight: 100, tenant, tenants: [].into() };
-        Waiter { node: NodeId(0), seq, request, since: Boot(seq), known_since: Boot(seq), class: 0, position: None }
+        let request =
+            Request { pool: PoolId(0), priority, spend, weight: 100, tenant, tenants: [].into(), replica: None };
+        Waiter {
+            node: NodeId(0),
+            seq,
+            request,
+            since: Boot(seq),
+            known_since: Boot(seq),
+            class: 0,
+            position: None,
+            passed_since: None,
+        }
     }
 
     #[test]

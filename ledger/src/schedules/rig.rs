@@ -42,6 +42,7 @@ pub(crate) fn request_of(
         weight: tokens,
         tenant,
         tenants,
+        replica: None,
     }
 }
 

@@ -34,6 +34,7 @@ impl State {
         }
         for end in &report.ends {
             self.end(row, *end);
+            self.end_placement(who, *end);
         }
         row.raise_low(report.low);
         self.acknowledge_shares(who.node, &report.shares);

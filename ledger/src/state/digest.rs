@@ -40,6 +40,8 @@ impl State {
             self.circuits.rows.sum(),
             self.claims.rows.sum(),
             self.ended_sessions.sum(),
+            self.replicas.sets.sum(),
+            self.replicas.placed.sum(),
         ];
         // Builds that know no firewall have the same digest as long as there are no rules.
         let has_rules = self.firewall != FirewallRules::default();
@@ -63,6 +65,8 @@ impl State {
         self.circuits.rows.settle();
         self.claims.rows.settle();
         self.ended_sessions.settle();
+        self.replicas.sets.settle();
+        self.replicas.placed.settle();
         self.digest()
     }
 
@@ -77,6 +81,8 @@ impl State {
             && self.circuits.rows.is_intact()
             && self.claims.rows.is_intact()
             && self.ended_sessions.is_intact()
+            && self.replicas.sets.is_intact()
+            && self.replicas.placed.is_intact()
     }
 }
 

@@ -17,6 +17,7 @@ mod pools;
 mod provider;
 mod quota;
 mod quota_room;
+mod replicas;
 mod reserve;
 mod revoked;
 mod session;
@@ -39,6 +40,8 @@ pub use node::NodeRow;
 pub(crate) use pool::Balance;
 pub use pool::Pool;
 pub use quota_room::QuotaRoom;
+pub use replicas::{GUARANTEES_MAX, REPLICAS_MAX, ReplicaRow, ReplicaSet, ReplicaStatus, Replicas};
+pub(crate) use replicas::{RequestKey, Room};
 pub use session::SessionView;
 pub use tenant::Tenant;
 pub use time_rules::{TIME_RULES_MAX, TimeRules};
@@ -97,6 +100,9 @@ pub struct State {
     /// What changes by the hour.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) time_rules: TimeRules,
+    /// The replicas of models. They are stored behind the rest, so that a ledger without any has the bytes that it always had.
+    #[serde(skip)]
+    pub(crate) replicas: Replicas,
     /// Of the entry that is being applied; empty between entries.
     #[serde(skip)]
     pub(crate) effects: Vec<Effect>,
@@ -162,6 +168,10 @@ impl State {
             Op::FreeLost => self.free_lost(),
             Op::Grant { who, pool, amounts } => self.grant(*who, *pool, *amounts),
             Op::Reserve { who, seq, pool, spend, tenants } => self.reserve(*who, *seq, *pool, *spend, tenants, short),
+            Op::Place { who, seq, pool, spend, tenants, replica, need } => {
+                self.place((*who, *seq), (*pool, *spend, tenants), (*replica, need), short)
+            }
+            Op::Replicas { pool, change } => self.change_replicas(pool, change),
             Op::Lend { who, seq, amounts, tenants } => self.lend(*who, *seq, *amounts, tenants),
             Op::Correct { node, incarnation, seq, used } => self.correct(*node, *incarnation, *seq, *used),
             Op::RollDay { day } => self.roll_day(*day),
@@ -235,6 +245,7 @@ impl State {
         let Some(id) = self.names.remove(name) else { return Outcome::Nothing };
         self.pools_version += 1;
         self.pools.remove(&id);
+        self.remove_replicas(id);
         Outcome::Done
     }
 
@@ -263,6 +274,7 @@ impl State {
     fn lose(&mut self, node: NodeId, mut old: NodeRow, is_closed: bool) -> Vec<(Incarnation, BurnedUnits)> {
         if is_closed {
             self.lose_probes(node, old.incarnation);
+            self.lose_placements(node, old.incarnation);
         }
         // What it had leased it may have spent without a report, so nothing of that comes back.
         self.expire(node, &mut old);

@@ -157,6 +157,7 @@ impl Reservation {
             slot: self.slot,
             counted,
             slice: self.slice.map(|_| self.lent()),
+            replica: None,
         }
     }
 }

@@ -410,7 +410,7 @@ impl State {
             .tenants
             .values()
             .map(|tenant| out(tenant.buckets()).saturating_add(tenant.permits).saturating_add(pending(tenant)));
-        pools.sum::<u64>() + tenants.sum::<u64>()
+        pools.sum::<u64>() + tenants.sum::<u64>() + self.replicas.placed.len() as u64
     }
 
     /// What is wrong with the books of pools and tenants, if anything: L1, L5.

@@ -35,6 +35,7 @@ mod price_updates;
 mod prices;
 mod profiles;
 mod quotas;
+mod replicas;
 mod route;
 mod routing;
 mod sessions;
@@ -243,7 +244,8 @@ pub fn roles_of_routes() -> Vec<(String, Vec<store::identity::Role>)> {
 }
 
 /// What is read out of the ledger.
-const OF_THE_LEDGER: [&str; 7] = ["circuits", "events", "firewall", "pools", "quotas", "sessions", "time-rules"];
+const OF_THE_LEDGER: [&str; 9] =
+    ["circuits", "events", "firewall", "guarantees", "pools", "quotas", "replicas", "sessions", "time-rules"];
 
 /// Keeps a node that knows nothing of the ledger from showing that as if it were the ledger.
 async fn known(State(admin): State<Admin>, request: Request, next: Next) -> Response {

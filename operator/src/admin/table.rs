@@ -7,7 +7,7 @@ use super::who::require;
 use super::{
     Admin, advice, alerts, bills, caches, cluster, config, corrections, damage, database, doctor, events, extras,
     firewall, firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import, price_updates,
-    prices, profiles, quotas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
+    prices, profiles, quotas, replicas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
 };
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -353,6 +353,11 @@ pub(super) fn routes() -> Vec<Route> {
         route("delete", "/sessions/{*session}", "stop a session: all its requests are refused", delete(sessions::stop))
             .query(&[("key", Text)])
             .note("session.stop"),
+        route("get", "/replicas", "the replicas of all models that have any", get(replicas::list)),
+        route("get", "/replicas/{*model}", "the replicas of a model, its shares and its bookings", get(replicas::show)),
+        route("put", "/guarantees/{*model}", "give a team a part of a model, or book one", put(replicas::guarantee))
+            .body(&[("team", Text), ("percent", Whole), ("from", Text), ("until", Text)])
+            .note("guarantee.set"),
         route("get", "/caches", "keys and teams that get stored answers", get(caches::list)),
         route(
             "put",

@@ -26,6 +26,41 @@ pub(super) fn moment(admin: &Admin, fields: &mut Fields, field: &str) -> Result<
     read(&text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
 }
 
+/// A moment that lies ahead, if it is given: a weekday or a time of day is the first one from `after_us` on.
+pub(super) fn coming(
+    admin: &Admin,
+    fields: &mut Fields,
+    field: &str,
+    after_us: u64,
+) -> Result<Option<u64>, AdminError> {
+    let Some(text) = fields.text(field)? else { return Ok(None) };
+    let wrong =
+        || AdminError::invalid(field, "must be like 22:00, `tuesday 22:00`, `tomorrow 6am` or 2026-12-29T22:00:00Z");
+    read_coming(&text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
+}
+
+fn read_coming(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_us): (u64, u64)) -> Option<u64> {
+    let shown =
+        |us: u64| Some(Timestamp::from_microsecond(i64::try_from(us).ok()?).ok()?.to_zoned(zone.clone()).datetime());
+    let (today, after) = (shown(now_us)?.date(), shown(after_us)?);
+    let said = text.trim().to_lowercase();
+    let words: Vec<&str> = said.split([' ', ',']).filter(|word| !["", "at", "on"].contains(word)).collect();
+    let first = *words.first()?;
+    let weekday = (0..).zip(WEEKDAYS).find(|(_, name)| first.len() >= 3 && name.starts_with(first));
+    let time = |words: &[&str]| if words.is_empty() { Some(Time::midnight()) } else { time_of_day(&words.concat()) };
+    let next = |time: Time, fits: &dyn Fn(Date) -> bool| {
+        let days = std::iter::successors(Some(after.date()), |day| day.tomorrow().ok());
+        days.take(8).filter(|day| fits(*day)).map(|day| day.to_datetime(time)).find(|at| *at > after)
+    };
+    let at = match (weekday, time(&words)) {
+        (Some((number, _)), _) => next(time(&words[1..])?, &|day| day.weekday().to_monday_zero_offset() == number)?,
+        (None, Some(time)) => next(time, &|_| true)?,
+        _ if first == "tomorrow" => today.tomorrow().ok()?.to_datetime(time(&words[1..])?),
+        _ => return read(text, zone, calendar, now_us),
+    };
+    calendar.wall_us(at)
+}
+
 /// The time that is asked about: the last so many seconds, or from when until when; else so many days, or none.
 pub(super) fn time(admin: &Admin, fields: &mut Fields, days: Option<u64>) -> Result<Range<u64>, AdminError> {
     if !admin.app.decisions.are_wanted() {
@@ -103,6 +138,27 @@ fn time_of_day(text: &str) -> Option<Time> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_that_lies_ahead_is_the_first_one_that_fits() {
+        let us = |text: &str| u64::try_from(text.parse::<Timestamp>().unwrap().as_microsecond()).unwrap();
+        let (saturday, tuesday) = (us("2026-12-26T12:00:00Z"), us("2026-12-29T22:00:00Z"));
+        for (text, after_us, expected) in [
+            ("Tuesday 22:00", saturday, Some("2026-12-29T22:00:00Z")),
+            ("sat at 9am", saturday, Some("2027-01-02T09:00:00Z")),
+            ("06:00", tuesday, Some("2026-12-30T06:00:00Z")),
+            ("tomorrow 6am", tuesday, Some("2026-12-27T06:00:00Z")),
+            ("2027-01-05 22:00", saturday, Some("2027-01-05T22:00:00Z")),
+            ("2026-12-29T22:00:00Z", saturday, Some("2026-12-29T22:00:00Z")),
+            ("tuesday night", saturday, None),
+        ] {
+            assert_eq!(
+                read_coming(text, &TimeZone::UTC, &Calendar::utc(), (saturday, after_us)),
+                expected.map(us),
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn a_moment_is_read_as_people_say_it() {

@@ -23,7 +23,7 @@ pub struct Entry {
 pub struct Op {
     #[prost(
         oneof = "op::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 16, 17, 18, 19, 20, 30, 40, 60, 61, 62, 70, 80, 81, 100, 101, 110, 111, 112, 120, 130, 140, 150, 160, 170"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 16, 17, 18, 19, 20, 30, 40, 60, 61, 62, 70, 80, 81, 100, 101, 110, 111, 112, 120, 130, 140, 150, 160, 170, 180, 181"
     )]
     pub kind: ::core::option::Option<op::Kind>,
 }
@@ -101,6 +101,10 @@ pub mod op {
         SetModels(super::SetModels),
         #[prost(message, tag = "170")]
         RepriceQuota(super::RepriceQuota),
+        #[prost(message, tag = "180")]
+        Place(super::Place),
+        #[prost(message, tag = "181")]
+        Replicas(super::Replicas),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -189,6 +193,128 @@ pub struct Reserve {
     /// Of `tokens`, those of the answer; 0 in groups below level 5.
     #[prost(uint64, tag = "8")]
     pub output_tokens: u64,
+}
+/// A reservation with room on one replica. Only in groups of level 6.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Place {
+    /// Required.
+    #[prost(message, optional, tag = "1")]
+    pub reserve: ::core::option::Option<Reserve>,
+    #[prost(uint32, tag = "2")]
+    pub replica: u32,
+    /// Required.
+    #[prost(message, optional, tag = "3")]
+    pub need: ::core::option::Option<ReplicaNeed>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplicaNeed {
+    #[prost(uint64, tag = "1")]
+    pub prompt_tokens: u64,
+    #[prost(uint64, tag = "2")]
+    pub output_tokens: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub prefixes: ::prost::alloc::vec::Vec<Prefix>,
+    #[prost(bool, tag = "4")]
+    pub continues: bool,
+    #[prost(message, optional, tag = "5")]
+    pub team: ::core::option::Option<Scope>,
+    #[prost(uint32, repeated, tag = "6")]
+    pub avoided: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Prefix {
+    #[prost(fixed64, tag = "1")]
+    pub hash: u64,
+    #[prost(uint64, tag = "2")]
+    pub tokens: u64,
+}
+/// A change of the replicas of a pool. Only in groups of level 6.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Replicas {
+    #[prost(string, tag = "1")]
+    pub pool: ::prost::alloc::string::String,
+    #[prost(oneof = "replicas::Change", tags = "2, 3, 4, 5")]
+    pub change: ::core::option::Option<replicas::Change>,
+}
+/// Nested message and enum types in `Replicas`.
+pub mod replicas {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "2")]
+        Found(super::ReplicasFound),
+        #[prost(message, tag = "3")]
+        Checked(super::ReplicaCheck),
+        #[prost(message, tag = "4")]
+        Wanted(super::ReplicasWanted),
+        #[prost(message, tag = "5")]
+        Guarantee(super::Guarantee),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicasFound {
+    #[prost(uint32, tag = "1")]
+    pub kv_percent: u32,
+    #[prost(uint64, tag = "2")]
+    pub prompt_tokens_per_sec: u64,
+    #[prost(uint64, tag = "3")]
+    pub wait_aim_us: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicaCheck {
+    #[prost(uint32, tag = "1")]
+    pub replica: u32,
+    #[prost(uint64, tag = "2")]
+    pub began_us: u64,
+    #[prost(uint64, tag = "3")]
+    pub ended: u64,
+    #[prost(oneof = "replica_check::Found", tags = "4, 5")]
+    pub found: ::core::option::Option<replica_check::Found>,
+}
+/// Nested message and enum types in `ReplicaCheck`.
+pub mod replica_check {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Found {
+        #[prost(message, tag = "4")]
+        Reading(super::Reading),
+        #[prost(string, tag = "5")]
+        Problem(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reading {
+    #[prost(uint32, optional, tag = "1")]
+    pub slots: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "2")]
+    pub kv_tokens: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "3")]
+    pub running: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "4")]
+    pub waiting: u32,
+    #[prost(uint32, optional, tag = "5")]
+    pub kv_used: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplicasWanted {
+    #[prost(uint32, tag = "1")]
+    pub replicas: u32,
+    #[prost(uint64, tag = "2")]
+    pub waiting: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Guarantee {
+    /// Required.
+    #[prost(message, optional, tag = "1")]
+    pub team: ::core::option::Option<Scope>,
+    #[prost(uint32, tag = "2")]
+    pub percent: u32,
+    #[prost(uint64, tag = "3")]
+    pub from_quarter: u64,
+    #[prost(uint64, tag = "4")]
+    pub until_quarter: u64,
 }
 /// Limits of a caller for many requests of one node.
 #[derive(Clone, PartialEq, ::prost::Message)]

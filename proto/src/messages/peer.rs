@@ -261,6 +261,9 @@ pub struct QueuedRequest {
     /// Of `tokens`, those of the answer; 0 in groups below level 5.
     #[prost(uint64, tag = "11")]
     pub output_tokens: u64,
+    /// Where its pool has replicas; only in groups of level 6.
+    #[prost(message, optional, tag = "12")]
+    pub replica: ::core::option::Option<crate::pb::ReplicaNeed>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRequest {
@@ -390,6 +393,8 @@ pub struct Hold {
     pub slice: ::core::option::Option<crate::pb::CallerAmounts>,
     #[prost(uint64, tag = "12")]
     pub quarter: u64,
+    #[prost(uint32, optional, tag = "13")]
+    pub replica: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {

@@ -79,7 +79,7 @@ impl PartOutcomes {
     pub(crate) fn next(&mut self, part: Part, like: &Entry) -> (Entry, Vec<usize>) {
         let (mut ops, mut of) = (Vec::with_capacity(part.ops.len()), Vec::with_capacity(part.ops.len()));
         for (which, op) in part.of.into_iter().zip(part.ops) {
-            if matches!(&op, Op::Reserve { pool, .. } if self.short.contains(pool)) {
+            if matches!(&op, Op::Reserve { pool, .. } | Op::Place { pool, .. } if self.short.contains(pool)) {
                 self.outcomes[which] = Outcome::Short;
                 continue;
             }
@@ -92,7 +92,7 @@ impl PartOutcomes {
     /// Takes note of what an entry gave.
     pub(crate) fn note(&mut self, entry: &Entry, of: &[usize], applied: Applied) {
         for ((op, &which), outcome) in entry.ops.iter().zip(of).zip(applied.outcomes) {
-            if let (Op::Reserve { pool, .. }, Outcome::Short) = (op, &outcome) {
+            if let (Op::Reserve { pool, .. } | Op::Place { pool, .. }, Outcome::Short) = (op, &outcome) {
                 self.short.insert(*pool);
             }
             self.outcomes[which] = outcome;

@@ -110,6 +110,12 @@ impl Config {
         let pool = serde_json::from_value::<Pool>(Value::Object(std::mem::take(fields)));
         let mut pool = pool.map_err(|error| (String::new(), error.to_string()))?;
         let base = in_file.cloned().unwrap_or_default();
+        if let Some(key) = pool.replicas.beyond(&base.replicas) {
+            return Err((
+                format!("replicas.{key}"),
+                "has a node run or read something, and is set in the nodes' files only".to_owned(),
+            ));
+        }
         self.find_key(&mut pool.api_key, &base.api_key, "api_key")?;
         for (at, target) in (1..).zip(&mut pool.targets) {
             let of_file = base.targets.iter().find(|other| other.name == target.name);

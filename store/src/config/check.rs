@@ -212,6 +212,7 @@ fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
     }
     let mut problem = |key: &str, message: String| found.push(Problem::new(format!("{table}.{key}"), message));
     rates(pool, &mut problem);
+    super::replicas::check(pool, &mut problem);
     let larger = &pool.larger_model;
     if larger == label {
         problem("larger_model", "names the model itself".to_owned());

@@ -1,6 +1,6 @@
 //! One pool: an upstream behind a model, and its limits.
 
-use super::{Auth, CachedInput, DeploymentType, HeaderPattern, Secret, address};
+use super::{Auth, CachedInput, DeploymentType, HeaderPattern, Replicas, Secret, address};
 use dialects::Family;
 use dialects::tokens::Tokenizer;
 use dialects::vendor::Vendor;
@@ -79,6 +79,8 @@ pub struct Pool {
     pub larger_model: String,
     /// What happens without contact to a majority of the nodes.
     pub degraded_mode: PoolMode,
+    /// Replicas of the upstream that come and go.
+    pub replicas: Replicas,
     /// Several upstreams instead of one.
     pub targets: Vec<Target>,
 }
@@ -119,6 +121,7 @@ impl Default for Pool {
             fallback: Vec::new(),
             larger_model: String::new(),
             degraded_mode: PoolMode::Inherit,
+            replicas: Replicas::default(),
             targets: Vec::new(),
         }
     }

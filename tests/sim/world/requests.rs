@@ -41,6 +41,7 @@ impl World {
             weight: tokens,
             tenant: None,
             tenants,
+            replica: None,
         };
         let used = self.chance.between(least, tokens);
         let longest = match (self.setup.saturated, self.setup.plenty) {

@@ -33,6 +33,7 @@ mod price;
 mod profile;
 mod quota;
 mod recorded_time;
+mod replica;
 mod session;
 mod sheet;
 mod target;
@@ -168,6 +169,11 @@ enum Run {
     TimeRule {
         #[command(subcommand)]
         run: time_rule::TimeRuleCommand,
+    },
+    /// Replicas of your own models, and the parts of a model that belong to teams.
+    Replica {
+        #[command(subcommand)]
+        run: replica::ReplicaCommand,
     },
     /// Answer caches: the same request of a key or a team gets the stored answer.
     Cache {
@@ -357,6 +363,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Run::Pool { run } => run.run(&context(endpoints)?).await,
         Run::Quota { run } => run.run(&context(endpoints)?).await,
         Run::TimeRule { run } => run.run(&context(endpoints)?).await,
+        Run::Replica { run } => run.run(&context(endpoints)?).await,
         Run::Cache { run } => run.run(&context(endpoints)?).await,
         Run::Session { run } => run.run(&context(endpoints)?).await,
         Run::Price { run } => run.run(&context(endpoints)?).await,

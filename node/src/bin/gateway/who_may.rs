@@ -45,6 +45,8 @@ const ROUTES: &[(&str, &str)] = &[
     ("session", "put /sessions/{*session}"),
     ("session list", "get /sessions"),
     ("session show", "get /sessions/{*session}"),
+    ("replica", "put /guarantees/{*model}"),
+    ("replica list", "get /replicas"),
     ("cache", "put /caches/{scope}"),
     ("cache list", "get /caches"),
     ("price", "put /prices/{*model}"),

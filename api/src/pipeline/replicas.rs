@@ -1,0 +1,76 @@
+//! Where a request meets the replicas of its model: it says what it needs of one, and the ledger chooses which together with its turn
+//! (decision 0045).
+
+use super::admit::ask;
+use super::{ReadRequest, RoutedRequest};
+use dialects::kinds::Sent;
+use dialects::prefixes::Prefixes;
+use engine::admission::{Admitted, Refusal};
+use engine::app::App;
+use engine::error::Error;
+use engine::off_reactor::off_reactor;
+use engine::request_context::CalledFlag;
+use ledger::entry::{Prefix, ReplicaNeed};
+use ledger::model::{Scope, ScopeKind};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a request that waits looks whether a replica is starting.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// What a request needs of a replica: its prompt and the usual answer, since agents name caps that they hardly use.
+pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNeed>, Error> {
+    if read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket) {
+        return Err(Error::invalid("model", "a model with replicas takes no conversation by voice"));
+    }
+    if !app.admission.has_release(3) {
+        tracing::error!("replicas need an upgraded group: `gateway cluster upgrade finalize` ends its upgrade");
+        return Err(Error::UpstreamUnreachable);
+    }
+    let (asked, fit) = (read.asked.clone(), &read.fit);
+    let Prefixes { hashes, continues } = off_reactor(&read.body, move |body| Prefixes::of(&asked, body)).await?;
+    let all_bytes = hashes.last().map_or(1, |(bytes, _)| *bytes);
+    let prefix =
+        |(bytes, hash): (u64, u64)| Prefix { hash, tokens: fit.prompt_tokens.saturating_mul(bytes) / all_bytes };
+    Ok(Arc::new(ReplicaNeed {
+        prompt_tokens: fit.prompt_tokens,
+        output_tokens: fit
+            .output_max
+            .min(fit.found.pool.typical_output.tokens())
+            .saturating_mul(read.asked.head.choices),
+        prefixes: hashes.into_iter().map(prefix).collect(),
+        continues,
+        team: read.caller.team.map(|id| Scope { kind: ScopeKind::Team, id }),
+        avoided: read.attempts.replicas.failed.clone(),
+    }))
+}
+
+/// Asks for capacity. While no replica is ready and one is starting, the client of a stream gets pings: a model takes minutes to load.
+pub(super) async fn ask_with_pings(
+    app: &App,
+    routed: &mut RoutedRequest,
+    called: &CalledFlag,
+) -> Result<Admitted, Refusal> {
+    let (pool, takes_pings) =
+        (routed.read.fit.found.pool.label.clone(), routed.read.asked.head.stream && !routed.read.is_array);
+    let mut asking = pin!(ask(app, routed));
+    while takes_pings && !app.replicas.has_ready(&pool, &[]) {
+        if app.replicas.is_starting(&pool) {
+            called.set();
+            break;
+        }
+        if let Ok(done) = tokio::time::timeout(LOOK_EVERY, &mut asking).await {
+            return done;
+        }
+    }
+    asking.await
+}
+
+/// Finds out where the replica is that a request was admitted to; false when it has none.
+pub(super) async fn locate(app: &App, read: &mut ReadRequest, admitted: &Admitted) -> bool {
+    let (pool, tried) = (&read.fit.found.pool, &mut read.attempts.replicas);
+    let Some((base, need)) = pool.first().base().zip(tried.need.as_ref()) else { return false };
+    tried.at = app.replicas.locate(&pool.label, base, admitted.replica(), need).await.map(Box::new);
+    tried.at.is_some()
+}

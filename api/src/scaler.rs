@@ -1,0 +1,91 @@
+//! How many replicas of a model are wanted, as an external scaler of KEDA says it: gRPC on the port of everything else. Like `/metrics`,
+//! which has the same number, it needs no key.
+
+use axum::body::Body;
+use bytes::Bytes;
+use engine::app::App;
+use futures_util::stream::{self, Stream, StreamExt};
+use http::Response;
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use proto::scaler;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Where its calls are.
+pub(crate) const PATH: &str = "/externalscaler.ExternalScaler/{call}";
+
+const METRIC: &str = "replicas-wanted";
+const REQUEST_BYTES_MAX: usize = 64 << 10;
+const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Codes of gRPC.
+const INVALID_ARGUMENT: u16 = 3;
+const NOT_FOUND: u16 = 5;
+const UNIMPLEMENTED: u16 = 12;
+const UNAVAILABLE: u16 = 14;
+
+/// Answers one call.
+pub(crate) async fn answer(app: Arc<App>, call: &str, body: Body) -> Response<Body> {
+    let frame = tokio::time::timeout(REQUEST_WITHIN, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await;
+    let metadata = frame.ok().and_then(Result::ok).and_then(|frame| scaler::metadata(&frame, call == "GetMetrics"));
+    let Some(model) = metadata.and_then(|mut metadata| metadata.remove("model")) else {
+        return refused(INVALID_ARGUMENT, "the metadata of the trigger must name a model");
+    };
+    let Some(pool) =
+        app.pools.find(&model).filter(|found| found.pool.replicas.is_some()).map(|found| found.pool.label.clone())
+    else {
+        return refused(NOT_FOUND, "no model of that name has replicas");
+    };
+    // What a node alone believes must not stop any replica: without an answer KEDA leaves them as they are.
+    if !app.board.is_confirmed() {
+        return refused(UNAVAILABLE, "this node has no contact with a majority of the group");
+    }
+    let message = match call {
+        "IsActive" => scaler::active(app.replicas.wanted(&pool) > 0),
+        // The autoscaler divides the value by this.
+        "GetMetricSpec" => scaler::metric(METRIC, 1),
+        "GetMetrics" => scaler::metric(METRIC, app.replicas.wanted(&pool)),
+        "StreamIsActive" => return served(changes(app, pool)),
+        _ => return refused(UNIMPLEMENTED, "there is no such call"),
+    };
+    served(stream::iter([message]))
+}
+
+/// Whether any is wanted, at once and whenever that changes, until the node stops.
+fn changes(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
+    stream::unfold((app, pool, None), async |(app, pool, said)| {
+        while !app.is_draining() && app.board.is_confirmed() {
+            let is_active = app.replicas.wanted(&pool) > 0;
+            if said != Some(is_active) {
+                return Some((scaler::active(is_active), (app, pool, Some(is_active))));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        None
+    })
+}
+
+fn served(messages: impl Stream<Item = Vec<u8>> + Send + 'static) -> Response<Body> {
+    let mut trailers = HeaderMap::new();
+    trailers.insert("grpc-status", HeaderValue::from(0));
+    let frames =
+        messages.map(|message| Frame::data(Bytes::from(message))).chain(stream::iter([Frame::trailers(trailers)]));
+    of_grpc(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))))
+}
+
+fn refused(code: u16, message: &'static str) -> Response<Body> {
+    let mut response = of_grpc(Body::empty());
+    response.headers_mut().insert("grpc-status", HeaderValue::from(code));
+    response.headers_mut().insert("grpc-message", HeaderValue::from_static(message));
+    response
+}
+
+fn of_grpc(body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}

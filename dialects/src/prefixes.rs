@@ -1,0 +1,130 @@
+//! The beginnings of a prompt by which an engine's cache may know it: its system prompt, what the requests before it in its conversation
+//! were, all of it, and its first bytes at lengths that double, for documents that many questions begin with.
+
+use crate::asked::RequestOutline;
+use crate::fields::{At, elements};
+use crate::json;
+use crate::tokens::Piece;
+use std::hash::{DefaultHasher, Hasher};
+
+/// The shortest beginning that is named by its length alone.
+const FIRST_BYTES: u64 = 512;
+
+/// Earlier requests of a conversation that are named: the last one may have been withdrawn.
+const EARLIER_MAX: usize = 2;
+
+/// The beginnings of one prompt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prefixes {
+    /// Each as its bytes of text and their hash, the shortest first. The last is all of it.
+    pub hashes: Vec<(u64, u64)>,
+    /// A model has answered in it.
+    pub continues: bool,
+}
+
+#[derive(Default)]
+struct Reader {
+    hasher: DefaultHasher,
+    bytes: u64,
+    hashes: Vec<(u64, u64)>,
+}
+
+impl Prefixes {
+    /// Reads them out of a request, in the order in which a model gets its parts: tools, instructions, turns.
+    pub fn of(asked: &RequestOutline, body: &[u8]) -> Self {
+        let mut reader = Reader::default();
+        let list = asked.wire.turns();
+        let turns = list.and_then(|list| elements(list, asked.member(body, list)?).ok());
+        asked.member(body, "tools").into_iter().for_each(|tools| reader.add(tools.as_bytes()));
+        let others = asked.prompts(body).filter(|(name, _)| turns.is_none() || Some(*name) != list);
+        let (of_list, before): (Vec<_>, Vec<_>) = others.partition(|(name, _)| Some(*name) == list);
+        before.into_iter().chain(of_list).for_each(|(_, raw)| reader.add_texts(raw));
+
+        let (mut system, mut earlier, mut was_answer) = (None, Vec::new(), false);
+        for turn in turns.iter().flatten() {
+            let role = role(turn);
+            if !["\"system\"", "\"developer\""].contains(&role) {
+                system.get_or_insert_with(|| reader.here());
+            }
+            let is_answer = ["\"assistant\"", "\"model\"", "\"function_call\"", "\"reasoning\""].contains(&role);
+            if is_answer && !was_answer {
+                earlier.push(reader.here());
+            }
+            was_answer = is_answer;
+            reader.add_texts(turn.raw);
+        }
+        let whole = reader.here();
+        let mut hashes = reader.hashes;
+        hashes.extend(system.into_iter().chain(earlier.iter().rev().take(EARLIER_MAX).copied()).chain([whole]));
+        hashes.retain(|&(bytes, _)| bytes > 0);
+        hashes.sort_unstable();
+        hashes.dedup();
+        Self { hashes, continues: !earlier.is_empty() }
+    }
+}
+
+impl Reader {
+    fn here(&self) -> (u64, u64) {
+        (self.bytes, self.hasher.finish())
+    }
+
+    fn add_texts(&mut self, raw: &str) {
+        json::texts(raw, &mut |piece| {
+            if let Piece::Text(text) = piece {
+                self.add(text.as_bytes());
+            }
+        });
+    }
+
+    fn add(&mut self, mut text: &[u8]) {
+        while !text.is_empty() {
+            let next = (self.bytes + 1).next_power_of_two().max(FIRST_BYTES);
+            let (now, rest) = text.split_at(text.len().min(usize::try_from(next - self.bytes).unwrap_or(usize::MAX)));
+            self.hasher.write(now);
+            self.bytes += now.len() as u64;
+            if self.bytes == next {
+                self.hashes.push(self.here());
+            }
+            text = rest;
+        }
+    }
+}
+
+/// Whose turn it is, as JSON has it; of an item without a role, its type.
+fn role<'a>(turn: &At<'a>) -> &'a str {
+    turn.fields().ok().and_then(|mut fields| fields.take("role").or_else(|| fields.take("type"))).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Route, Wire};
+    use serde_json::{Value, json};
+
+    fn of(wire: Wire, mut body: Value) -> Prefixes {
+        (body["model"], body["max_tokens"]) = ("m".into(), 1.into());
+        let body = body.to_string().into_bytes();
+        Prefixes::of(&Wire::head(&Route::of(wire), &body).unwrap(), &body)
+    }
+
+    /// The bytes of the longest beginning that both have.
+    fn shared(one: &Prefixes, other: &Prefixes) -> u64 {
+        one.hashes.iter().filter(|hash| other.hashes.contains(hash)).map(|(bytes, _)| *bytes).max().unwrap_or(0)
+    }
+
+    #[test]
+    fn prompts_share_their_system_prompt_their_conversation_or_their_document() {
+        let turn = |role: &str, text: &str| json!({"role": role, "content": text});
+        let system = "s".repeat(700);
+        let chat =
+            |turns: &[Value]| of(Wire::Chat, json!({"messages": ([&[turn("system", &system)], turns].concat())}));
+        let first = chat(&[turn("user", "a question")]);
+        let turns = [turn("user", "a question"), turn("assistant", "b"), turn("user", "c")];
+        assert_eq!((shared(&first, &chat(&turns)), first.continues, chat(&turns).continues), (710, false, true));
+        assert_eq!(shared(&first, &of(Wire::Anthropic, json!({"messages": turns, "system": system}))), 710);
+        assert_eq!(shared(&first, &chat(&[turn("user", "another one")])), 700);
+
+        let about = |question: &str| of(Wire::Responses, json!({"input": "d".repeat(5_000) + question}));
+        assert_eq!((shared(&about("who?"), &about("why?")), shared(&about("who?"), &first)), (4_096, 0));
+    }
+}

@@ -1,0 +1,41 @@
+//! The replicas of models, by this node's copy of the ledger: the same on every node.
+
+use super::text::Family;
+use crate::replicas::Replicas;
+use ledger::state::{ReplicaRow, ReplicaStatus, State};
+
+/// Writes how many are wanted and there, and how full each is.
+pub fn write(out: &mut Vec<u8>, replicas: &Replicas) {
+    replicas.with_state(|state| {
+        let mut wanted =
+            Family::gauge(out, "tokligence_replicas_wanted", "replicas that a model needs for what runs and waits");
+        state.replica_sets().for_each(|(model, set)| wanted.put(&[("model", model)], set.wanted));
+        let mut there = Family::gauge(out, "tokligence_replicas", "replicas of a model");
+        for (model, set) in state.replica_sets() {
+            for status in
+                [ReplicaStatus::Starting, ReplicaStatus::Ready, ReplicaStatus::Failing, ReplicaStatus::Leaving]
+            {
+                there.put(
+                    &[("model", model), ("state", status.name())],
+                    set.rows.values().filter(|row| row.status == status).count(),
+                );
+            }
+        }
+        let limit =
+            Family::gauge(out, "tokligence_replica_limit", "requests and tokens of KV memory that a replica takes");
+        each(limit, state, |row| [Some(row.slots), row.reading.kv_tokens.map(u64::from)]);
+        let usage = Family::gauge(out, "tokligence_replica_usage", "what is held of them");
+        each(usage, state, |row| [Some(row.placed()), Some(row.kv_held())]);
+    });
+}
+
+fn each(mut family: Family<'_>, state: &State, values: fn(&ReplicaRow) -> [Option<u64>; 2]) {
+    for (model, set) in state.replica_sets() {
+        for (id, row) in &set.rows {
+            for (dimension, value) in ["slots", "kv_tokens"].into_iter().zip(values(row)) {
+                let Some(value) = value else { continue };
+                family.put(&[("dimension", dimension), ("model", model), ("replica", &id.0.to_string())], value);
+            }
+        }
+    }
+}

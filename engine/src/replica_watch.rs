@@ -1,0 +1,256 @@
+//! The node that leads finds the replicas of each model, checks them, and works out how many are wanted. It tells the ledger what is news,
+//! and keeps nothing that the next leader would miss.
+
+mod engines;
+mod find;
+mod gauges;
+
+use crate::app::App;
+use crate::replicas::at;
+use crate::routing::Pool;
+use engines::{Engine, Trouble};
+use find::Finder;
+use futures_util::future::BoxFuture;
+use ledger::entry::{Op, Reading, ReplicaChange, ReplicaCheck, ReplicaId};
+use ledger::state::{ReplicaRow, ReplicaSet, ReplicaStatus};
+use raft::Leader;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use store::config::Replicas;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+/// How often a replica that has requests is read. All are at the same moments, so that one entry of the log has them.
+const TICK_US: u64 = 250_000;
+
+/// One without any is read at every so many ticks.
+const IDLE_TICKS: u32 = 4;
+
+/// How often an engine is asked whether it is well, and how often while it is not. Some compute a token for that.
+const HEALTH_EVERY: Duration = Duration::from_secs(2);
+const UNWELL_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a node rests that has no model with replicas.
+const REST: Duration = Duration::from_secs(30);
+
+/// Watches the replicas of all models while this node leads, for as long as it lives.
+pub fn run(app: Arc<App>, leader: Leader) -> BoxFuture<'static, ()> {
+    app.replicas.begin(leader.clone());
+    Box::pin(async move {
+        let mut changes = app.pools.changes();
+        let mut watched: BTreeMap<Arc<str>, (Arc<Pool>, AbortOnDropHandle<()>)> = BTreeMap::new();
+        loop {
+            let pools: Vec<Arc<Pool>> = app.pools.all().into_iter().filter(|pool| pool.replicas.is_some()).collect();
+            let leads =
+                leader.group().leadership().borrow().is_leader && leader.with_state(|state| state.has_release(3));
+            watched.retain(|_, (known, _)| leads && pools.iter().any(|pool| Arc::ptr_eq(pool, known)));
+            for pool in pools.iter().filter(|_| leads) {
+                let Some(config) = pool.replicas.clone().filter(|_| !watched.contains_key(&pool.label)) else {
+                    continue;
+                };
+                let model = Model {
+                    app: app.clone(),
+                    leader: leader.clone(),
+                    pool: pool.clone(),
+                    config,
+                    unready: Mutex::default(),
+                };
+                watched.insert(
+                    pool.label.clone(),
+                    (pool.clone(), AbortOnDropHandle::new(tokio::spawn(Arc::new(model).watch()))),
+                );
+            }
+            let gone = leader.with_state(|state| {
+                let sets = state.replica_sets().filter(|(name, _)| !pools.iter().any(|pool| pool.label == **name));
+                sets.flat_map(|(name, set)| ends(set).map(|change| Op::Replicas { pool: name.clone(), change }))
+                    .collect::<Vec<_>>()
+            });
+            let rest = if pools.is_empty() && gone.is_empty() { REST } else { Duration::from_micros(TICK_US) };
+            if leads && !gone.is_empty() {
+                // What is lost here is found again.
+                let _ = leader.propose(gone).await;
+            }
+            let _ = tokio::time::timeout(rest, changes.changed()).await;
+        }
+    })
+}
+
+/// What has the replicas of a model leave that is not configured to have any.
+fn ends(set: &ReplicaSet) -> impl Iterator<Item = ReplicaChange> + use<> {
+    let stays = set.rows.values().any(|row| row.status != ReplicaStatus::Leaving);
+    let found = stays.then(|| ReplicaChange::Found { terms: set.terms, addresses: Vec::new(), problem: None });
+    found.into_iter().chain((set.wanted > 0).then_some(ReplicaChange::Wanted { replicas: 0, waiting: 0 }))
+}
+
+/// A model whose replicas are watched.
+struct Model {
+    app: Arc<App>,
+    leader: Leader,
+    pool: Arc<Pool>,
+    config: Arc<Replicas>,
+    /// Addresses that are there, and not ready by the word of whoever names them.
+    unready: Mutex<BTreeSet<Arc<str>>>,
+}
+
+impl Model {
+    async fn watch(self: Arc<Self>) {
+        let Some(base) = self.pool.first().base() else { return };
+        let mut finder = Finder::new(self.config.clone(), base.clone());
+        // A new leader knows what is unready before it checks anything.
+        self.find(&mut finder).await;
+        let find = async {
+            loop {
+                sleep(Duration::from_millis(self.config.find_every_ms)).await;
+                self.find(&mut finder).await;
+            }
+        };
+        let follow = async {
+            let mut checks: BTreeMap<ReplicaId, AbortOnDropHandle<()>> = BTreeMap::new();
+            let mut peaks = VecDeque::from([(Instant::now(), self.with_set(|set| set.wanted).unwrap_or(0))]);
+            loop {
+                let rows = self.with_set(|set| set.rows.iter().map(|(&id, row)| (id, row.address.clone())).collect());
+                let rows: BTreeMap<ReplicaId, Arc<str>> = rows.unwrap_or_default();
+                checks.retain(|id, _| rows.contains_key(id));
+                for (id, address) in rows {
+                    checks
+                        .entry(id)
+                        .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(self.clone().check(id, address))));
+                }
+                self.want(&mut peaks).await;
+                next_tick().await;
+            }
+        };
+        tokio::select! { () = find => {} () = follow => {} }
+    }
+
+    fn with_set<T>(&self, read: impl FnOnce(&ReplicaSet) -> T) -> Option<T> {
+        self.leader.with_state(|state| state.replicas_of(&self.pool.label).map(read))
+    }
+
+    fn with_row<T>(&self, id: ReplicaId, read: impl FnOnce(&ReplicaRow) -> T) -> Option<T> {
+        self.with_set(|set| set.rows.get(&id).map(read))?
+    }
+
+    /// What is not taken is news the next time, too.
+    async fn tell(&self, change: ReplicaChange) {
+        if let Err(error) = self.leader.propose(vec![Op::Replicas { pool: self.pool.label.clone(), change }]).await {
+            tracing::debug!(%error, "the ledger was not told of replicas");
+        }
+    }
+
+    async fn find(&self, finder: &mut Finder) {
+        let found = finder.find().await;
+        let known = self.with_set(|set| {
+            let staying = set.rows.values().filter(|row| row.status != ReplicaStatus::Leaving);
+            (set.terms, staying.map(|row| row.address.clone()).collect::<BTreeSet<_>>(), set.problem.clone())
+        });
+        let (addresses, problem) = match found {
+            Ok(found) => {
+                let unready = found.iter().filter(|(_, is_ready)| !**is_ready).map(|(address, _)| address.clone());
+                *self.unready.lock().unwrap_or_else(PoisonError::into_inner) = unready.collect();
+                (found.into_keys().collect(), None)
+            }
+            // Those that were there serve on, as long as they pass their checks.
+            Err(problem) => (known.as_ref().map(|known| known.1.clone()).unwrap_or_default(), Some(Arc::from(problem))),
+        };
+        let now = (self.config.terms(), addresses, problem);
+        if known.as_ref() == Some(&now) {
+            return;
+        }
+        let (terms, addresses, problem) = now;
+        match &problem {
+            Some(problem) => {
+                tracing::warn!(pool = %self.pool.label, %problem, "replicas cannot be looked for; those that are known serve on")
+            }
+            None => tracing::info!(pool = %self.pool.label, replicas = addresses.len(), "replicas were found"),
+        }
+        self.tell(ReplicaChange::Found { terms, addresses: addresses.into_iter().collect(), problem }).await;
+    }
+
+    /// Tells how many are wanted: the most that were needed within `keep_ms`. `peaks` has what can still be that.
+    async fn want(&self, peaks: &mut VecDeque<(Instant, u32)>) {
+        let (stamp, queues) = (self.leader.stamp(), self.leader.waiting());
+        let known = self.leader.with_state(|state| {
+            let (id, set) = (state.pool(&self.pool.label, stamp)?.id, state.replicas_of(&self.pool.label)?);
+            let waiting = queues.iter().filter(|(pool, _)| *pool == id).flat_map(|(_, by_priority)| by_priority).sum();
+            Some((set.needed(waiting, stamp, state.windows().quarter), waiting, (set.wanted, set.waiting)))
+        });
+        let Some((needed, waiting, told)) = known else { return };
+        peaks.retain(|(at, peak)| *peak > needed && at.elapsed() < Duration::from_millis(self.config.keep_ms));
+        peaks.push_back((Instant::now(), needed));
+        let replicas = peaks.front().map_or(needed, |(_, peak)| *peak);
+        if (replicas, waiting) != told {
+            self.tell(ReplicaChange::Wanted { replicas, waiting }).await;
+        }
+    }
+
+    /// Checks one replica for as long as it is there. Its health is asked for beside its figures, since that may take a second.
+    async fn check(self: Arc<Self>, id: ReplicaId, address: Arc<str>) {
+        let Some(base) = self.pool.first().base().and_then(|base| at(base, &address)) else { return };
+        let engine = Engine { client: &self.app.client, target: self.pool.first(), base };
+        let health = watch::Sender::new(None::<Result<Reading, Arc<str>>>);
+        let ask_health = async {
+            let mut was_late = false;
+            loop {
+                let size = health.borrow().clone().and_then(Result::ok);
+                let found = match (engine.health().await, size) {
+                    (Ok(()), Some(size)) => Ok(size),
+                    (Ok(()), None) => engine.size().await,
+                    (Err(trouble), _) => Err(trouble),
+                };
+                // A busy engine may be late once.
+                let is_late = matches!(found, Err(Trouble::Late));
+                let is_excused = is_late && !was_late && size.is_some();
+                was_late = is_late;
+                let rest = if found.is_ok() { HEALTH_EVERY } else { UNWELL_EVERY };
+                if !is_excused {
+                    health.send_replace(Some(found.map_err(|trouble| trouble.to_string().into())));
+                }
+                sleep(rest).await;
+            }
+        };
+        let read = async {
+            for tick in (0..IDLE_TICKS).cycle() {
+                next_tick().await;
+                let Some(size) = health.borrow().clone() else { continue };
+                if tick == 0
+                    || self.with_row(id, |row| row.placed() > 0 || row.status != ReplicaStatus::Ready) == Some(true)
+                {
+                    let is_unready = self.unready.lock().unwrap_or_else(PoisonError::into_inner).contains(&address);
+                    self.read(
+                        id,
+                        &engine,
+                        if is_unready { Err("Kubernetes says that it is not ready".into()) } else { size },
+                    )
+                    .await;
+                }
+            }
+        };
+        tokio::select! { () = ask_health => {} () = read => {} }
+    }
+
+    async fn read(&self, replica: ReplicaId, engine: &Engine<'_>, size: Result<Reading, Arc<str>>) {
+        let Some((ended, status)) = self.with_row(replica, |row| (row.ended, row.status)) else { return };
+        let began = self.leader.stamp();
+        let found = match size {
+            Ok(size) => match engine.reading(size, &self.config).await {
+                // Its health says whether it hangs.
+                Err(Trouble::Late) => return,
+                read => read.map_err(|trouble| trouble.to_string().into()),
+            },
+            Err(problem) => Err(problem),
+        };
+        if let (ReplicaStatus::Ready, Err(problem)) = (status, &found) {
+            tracing::warn!(pool = %self.pool.label, replica = replica.0, %problem, "a replica gets no requests until it is well again");
+        }
+        if self.with_row(replica, |row| row.learns_from(&found)) == Some(true) {
+            self.tell(ReplicaChange::Checked(ReplicaCheck { replica, found, began, ended })).await;
+        }
+    }
+}
+
+async fn next_tick() {
+    sleep(Duration::from_micros(TICK_US - base::clock::boot_us() % TICK_US)).await;
+}

@@ -1,0 +1,141 @@
+//! Asks one engine whether it is well, how large it is, and what it runs. Which engine it is shows in what it answers.
+
+use super::gauges;
+use crate::routing::Target;
+use crate::upstream::Client;
+use http::StatusCode;
+use http_body_util::{BodyExt, Limited};
+use ledger::entry::Reading;
+use reqwest::Url;
+use serde_json::Value;
+use std::time::Duration;
+use store::config::Replicas;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+
+/// The slots of llama.cpp where nobody chose a number; these share one context. Source: `--parallel` and `--kv-unified` in its
+/// `tools/server/README.md`.
+const LLAMA_SHARED_SLOTS: u32 = 4;
+
+/// Why an engine did not say what it was asked.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Trouble {
+    #[error("it takes no connection")]
+    Unreachable,
+    #[error("it does not answer within 5 s")]
+    Late,
+    #[error("its {0} answers with {1}")]
+    Status(&'static str, u16),
+}
+
+/// One replica of a target.
+pub(super) struct Engine<'a> {
+    pub(super) client: &'a Client,
+    pub(super) target: &'a Target,
+    pub(super) base: Url,
+}
+
+impl Engine<'_> {
+    /// vLLM, SGLang, llama.cpp and TGI have `/health`; any other is asked for its models.
+    pub(super) async fn health(&self) -> Result<(), Trouble> {
+        let (path, status) = match self.get("/health").await?.0 {
+            StatusCode::NOT_FOUND => ("/v1/models", self.get("/v1/models").await?.0),
+            status => ("/health", status),
+        };
+        if status.is_success() { Ok(()) } else { Err(Trouble::Status(path, status.as_u16())) }
+    }
+
+    /// Its slots and its memory, as far as it says them elsewhere than in its metrics.
+    pub(super) async fn size(&self) -> Result<Reading, Trouble> {
+        for path in ["/props", "/get_server_info", "/info", "/api/version"] {
+            let (status, text) = self.get(path).await?;
+            let said = serde_json::from_str(&text).ok().filter(|_| status.is_success());
+            if let Some(size) = said.and_then(|said| size_in(path, &said)) {
+                return Ok(size);
+            }
+        }
+        Ok(Reading::default())
+    }
+
+    /// What it runs now. The operator's word on its size counts before its own.
+    pub(super) async fn reading(&self, size: Reading, config: &Replicas) -> Result<Reading, Trouble> {
+        let (status, text) = self.get("/metrics").await?;
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            return Err(Trouble::Status("/metrics", status.as_u16()));
+        }
+        let said = if status.is_success() { gauges::read(&text, size) } else { size };
+        let chosen = |number: u32| (number > 0).then_some(number);
+        Ok(Reading {
+            slots: chosen(config.slots).or(said.slots),
+            kv_tokens: chosen(config.kv_tokens).or(said.kv_tokens),
+            ..said
+        })
+    }
+
+    /// Asks for a path beside the version of its API.
+    async fn get(&self, path: &str) -> Result<(StatusCode, String), Trouble> {
+        let mut url = self.base.clone();
+        let root = self.base.path().trim_end_matches('/');
+        url.set_path(&format!("{}{path}", root.strip_suffix("/v1").unwrap_or(root)));
+        let mut request = reqwest::Request::new(http::Method::GET, url);
+        self.target.put_key(request.headers_mut());
+        let asked = async {
+            let (head, body) = self.client.ask(request).await.map_err(|_| Trouble::Unreachable)?.into_parts();
+            let body =
+                Limited::new(body, ANSWER_BYTES_MAX).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+            Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
+        };
+        tokio::time::timeout(ANSWER_WITHIN, asked).await.unwrap_or(Err(Trouble::Late))
+    }
+}
+
+/// Sources: `GET /props` of llama.cpp; `get_server_info` in SGLang's `http_server.py`; `Info` in TGI's `router/src/lib.rs`, whose later
+/// releases name no memory; Ollama's FAQ, by which it runs one request at a time unless `OLLAMA_NUM_PARALLEL` says more, which no route tells.
+fn size_in(path: &str, said: &Value) -> Option<Reading> {
+    let number =
+        |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok()).filter(|&number| number > 0);
+    let (slots, kv_tokens) = match path {
+        "/props" => {
+            let slots = number(&said["total_slots"])?;
+            let contexts = if slots == LLAMA_SHARED_SLOTS { 1 } else { slots };
+            (
+                Some(slots),
+                number(&said["default_generation_settings"]["n_ctx"]).map(|each| each.saturating_mul(contexts)),
+            )
+        }
+        "/get_server_info" => (number(&said["max_running_requests"]), Some(number(&said["max_total_num_tokens"])?)),
+        "/info" => (Some(number(&said["max_concurrent_requests"])?), number(&said["max_batch_total_tokens"])),
+        _ => (said["version"].is_string().then_some(Some(1))?, None),
+    };
+    Some(Reading { slots, kv_tokens, ..Reading::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn each_engine_says_its_size_in_its_own_place() {
+        // As llama.cpp b9222 answered with `--parallel 2 --ctx-size 4096`.
+        let llama = serde_json::from_str(include_str!("../../../tests/replicas/llama_props.json")).unwrap();
+        for (path, said, size) in [
+            ("/props", llama, Some((Some(2), Some(4_096)))),
+            (
+                "/get_server_info",
+                json!({"max_running_requests": null, "max_total_num_tokens": 9_000}),
+                Some((None, Some(9_000))),
+            ),
+            (
+                "/info",
+                json!({"max_concurrent_requests": 128, "max_batch_total_tokens": 32_000}),
+                Some((Some(128), Some(32_000))),
+            ),
+            ("/api/version", json!({"version": "0.12.6"}), Some((Some(1), None))),
+            ("/props", json!({"detail": "Not Found"}), None),
+        ] {
+            assert_eq!(size_in(path, &said).map(|size| (size.slots, size.kv_tokens)), size, "{path}");
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds where the replicas of a model are: in a list, by DNS, at Kubernetes, or by a command.
+
+use ledger::state::REPLICAS_MAX;
+use reqwest::Url;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+use store::config::{FindReplicas, Replicas, replica_address};
+use tokio::io::AsyncReadExt;
+
+const FOUND_WITHIN: Duration = Duration::from_secs(10);
+const PRINTED_BYTES_MAX: u64 = 1 << 20;
+
+/// How the C libraries of Linux and macOS say that a name has no address, as a headless Service has none without pods. Only their words tell
+/// that from a resolver that does not answer.
+const NO_ADDRESS: [&str; 4] = ["not known", "No address", "does not resolve", "no usable address"];
+
+/// Addresses as `HOST:PORT`, and whether whoever names each takes it for ready.
+pub(super) type Found = BTreeMap<Arc<str>, bool>;
+
+pub(super) struct Finder {
+    config: Arc<Replicas>,
+    base: Url,
+    of_kubernetes: Option<reqwest::Client>,
+}
+
+impl Finder {
+    pub(super) fn new(config: Arc<Replicas>, base: Url) -> Self {
+        Self { config, base, of_kubernetes: None }
+    }
+
+    /// Those that are there now, or why nobody knows.
+    pub(super) async fn find(&mut self) -> Result<Found, String> {
+        let port = self.base.port_or_known_default().unwrap_or(80);
+        let found = async {
+            match self.config.find {
+                FindReplicas::Off => Ok(Found::new()),
+                FindReplicas::List => listed(&self.config.addresses.join("\n"), port),
+                FindReplicas::Dns => resolved(self.base.host_str().unwrap_or_default(), port).await,
+                FindReplicas::Command => listed(&printed(&self.config.command).await?, port),
+                FindReplicas::Kubernetes => Ok(endpoints(&self.slices().await?, port)),
+            }
+        };
+        let found = tokio::time::timeout(FOUND_WITHIN, found).await.map_err(|_| "the search took more than 10 s")??;
+        if found.len() > REPLICAS_MAX {
+            return Err(format!("{} were found, and a model has {REPLICAS_MAX} at the most", found.len()));
+        }
+        Ok(found)
+    }
+
+    /// The EndpointSlices of the Service. Its token is read each time, since Kubernetes replaces it.
+    async fn slices(&mut self) -> Result<Value, String> {
+        let (namespace, name) = self.config.service().ok_or("`service` is no NAMESPACE/NAME")?;
+        let dir = Path::new(&self.config.kubernetes_dir);
+        let client = match self.of_kubernetes.take() {
+            Some(client) => client,
+            None => {
+                let pem = tokio::fs::read(dir.join("ca.crt")).await.unwrap_or_default();
+                let tls = net::tls::config_with(&CertificateDer::pem_slice_iter(&pem).flatten().collect::<Vec<_>>())?;
+                let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy();
+                builder.redirect(reqwest::redirect::Policy::none()).build().map_err(|cause| cause.to_string())?
+            }
+        };
+        let api = self.config.kubernetes_url.trim_end_matches('/');
+        let mut request = client.get(format!(
+            "{api}/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3D{name}"
+        ));
+        if let Ok(token) = tokio::fs::read_to_string(dir.join("token")).await {
+            request = request.bearer_auth(token.trim());
+        }
+        let answer = request
+            .send()
+            .await
+            .map_err(|_| "Kubernetes cannot be reached at `kubernetes_url`, or `ca.crt` is not of it")?;
+        self.of_kubernetes = Some(client);
+        match answer.status().as_u16() {
+            200 => answer
+                .json::<Value>()
+                .await
+                .ok()
+                .filter(|list| list["items"].is_array())
+                .ok_or_else(|| "Kubernetes sent no list".to_owned()),
+            401 | 403 => {
+                Err(format!("Kubernetes refuses: let the gateway's service account list endpointslices in {namespace}"))
+            }
+            status => Err(format!("Kubernetes answers with {status}")),
+        }
+    }
+}
+
+/// Addresses with spaces, commas or line breaks between them; `#` begins a comment.
+fn listed(text: &str, port: u16) -> Result<Found, String> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.split('#').next().unwrap_or_default());
+    let words = lines.flat_map(|line| line.split([' ', '\t', ',', ';'])).filter(|word| !word.trim().is_empty());
+    // What a command printed by mistake may be a secret.
+    let read =
+        |(at, word)| replica_address(word, port).ok_or_else(|| format!("word {} of the list is no HOST:PORT", at + 1));
+    words.enumerate().map(|word| Ok((read(word)?.into(), true))).collect()
+}
+
+async fn resolved(host: &str, port: u16) -> Result<Found, String> {
+    let all: Vec<SocketAddr> = match tokio::net::lookup_host(format!("{host}:{port}")).await {
+        Ok(all) => all.collect(),
+        Err(cause) if NO_ADDRESS.iter().any(|words| cause.to_string().contains(words)) => Vec::new(),
+        Err(cause) => return Err(format!("DNS does not say where {host} is: {cause}")),
+    };
+    // A machine with an address of each kind is one replica.
+    let has_v4 = all.iter().any(SocketAddr::is_ipv4);
+    Ok(all
+        .iter()
+        .filter(|address| address.is_ipv4() == has_v4)
+        .map(|address| (address.to_string().into(), true))
+        .collect())
+}
+
+/// What a command of the node's file prints. What it has to complain about goes where the log goes.
+async fn printed(command: &str) -> Result<String, String> {
+    let failed = |cause: std::io::Error| format!("`command` cannot be run or read: {cause}");
+    let mut shell = tokio::process::Command::new("sh");
+    let mut child = shell
+        .args(["-c", command])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(failed)?;
+    let mut text = String::new();
+    if let Some(pipe) = child.stdout.take()
+        && pipe.take(PRINTED_BYTES_MAX).read_to_string(&mut text).await.map_err(failed)? as u64 == PRINTED_BYTES_MAX
+    {
+        return Err("`command` prints more than 1 MB".to_owned());
+    }
+    let status = child.wait().await.map_err(failed)?;
+    if status.success() { Ok(text) } else { Err(format!("`command` ended with {status}")) }
+}
+
+/// The pods of EndpointSlices, but for those that are being ended. Of several ports it is the one with this number, else the first.
+///
+/// Source: `EndpointConditions` of discovery.k8s.io/v1, where an absent `ready` means yes, and an absent `terminating` no.
+fn endpoints(list: &Value, port: u16) -> Found {
+    let each = |all: &'_ Value| all.as_array().cloned().unwrap_or_default();
+    let mut slices = each(&list["items"]);
+    // A pod with an address of each kind stands in two slices.
+    slices.sort_by_key(|slice| slice["addressType"] != "IPv4");
+    let (mut found, mut pods) = (Found::new(), BTreeSet::new());
+    for slice in slices {
+        let ports: Vec<u16> =
+            each(&slice["ports"]).iter().filter_map(|one| one["port"].as_u64()?.try_into().ok()).collect();
+        let port = ports.first().copied().filter(|_| !ports.contains(&port)).unwrap_or(port);
+        for endpoint in each(&slice["endpoints"]) {
+            let conditions = &endpoint["conditions"];
+            let is_new = endpoint["targetRef"]["uid"].as_str().is_none_or(|pod| pods.insert(pod.to_owned()));
+            let address = endpoint["addresses"][0].as_str().and_then(|address| replica_address(address, port));
+            if let Some(address) = address.filter(|_| is_new && conditions["terminating"] != true) {
+                found.insert(address.into(), conditions["ready"] != false);
+            }
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn pairs(found: &Found) -> Vec<(&str, bool)> {
+        found.iter().map(|(address, is_ready)| (&**address, *is_ready)).collect()
+    }
+
+    #[test]
+    fn a_pod_is_one_replica_until_it_is_being_ended() {
+        let pod = |uid: &str, address: &str, conditions| json!({"addresses": [address], "conditions": conditions, "targetRef": {"uid": uid}});
+        let list = json!({"items": [
+            {"addressType": "IPv6", "ports": [{"port": 8000}], "endpoints": [pod("a", "fd00::1", json!({})), pod("d", "fd00::4", json!({}))]},
+            {"addressType": "IPv4", "ports": [{"port": 8000}], "endpoints": [
+                pod("a", "10.0.0.1", json!({"ready": true})),
+                pod("b", "10.0.0.2", json!({"ready": false, "terminating": false})),
+                pod("c", "10.0.0.3", json!({"ready": false, "serving": true, "terminating": true})),
+            ]},
+            {"addressType": "IPv4", "ports": null, "endpoints": null},
+        ]});
+        assert_eq!(
+            pairs(&endpoints(&list, 80)),
+            [("10.0.0.1:8000", true), ("10.0.0.2:8000", false), ("[fd00::4]:8000", true)]
+        );
+    }
+
+    #[test]
+    fn a_list_is_read_as_commands_print_it() {
+        let found = listed("\u{feff}# the GPUs\r\na:1, b\r\n\r\nhttp://c:3/v1 a:1 # again\n", 2).unwrap();
+        assert_eq!(pairs(&found), [("a:1", true), ("b:2", true), ("c:3", true)]);
+        assert_eq!(listed("a:1 token=hunter2", 2).unwrap_err(), "word 2 of the list is no HOST:PORT");
+    }
+}

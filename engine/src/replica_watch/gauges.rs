@@ -1,0 +1,101 @@
+//! What the `/metrics` of an engine say of its requests and its KV memory.
+//!
+//! Sources: `vllm/v1/metrics/loggers.py` of vLLM, the scheduler's collector in `python/sglang/srt` of SGLang, `backends/v3/src/backend.rs` of
+//! TGI, and a recording of llama.cpp.
+
+use ledger::entry::Reading;
+use std::collections::BTreeMap;
+
+const RUNNING: [&str; 4] =
+    ["vllm:num_requests_running", "sglang:num_running_reqs", "llamacpp:requests_processing", "tgi_batch_current_size"];
+const WAITING: [&str; 4] =
+    ["vllm:num_requests_waiting", "sglang:num_queue_reqs", "llamacpp:requests_deferred", "tgi_queue_size"];
+
+/// From 0 to 1. The second is what earlier releases of vLLM call it.
+const PART_USED: [&str; 3] = ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage"];
+const TOKENS_USED: [&str; 2] = ["sglang:num_used_tokens", "tgi_batch_current_max_tokens"];
+
+/// Has the size of the memory in its labels.
+const VLLM_CACHE: &str = "vllm:cache_config_info";
+const TOKENS: [&str; 2] = [VLLM_CACHE, "sglang:max_total_num_tokens"];
+
+/// Reads them, over what is known of the engine's `size`.
+pub(super) fn read(text: &str, size: Reading) -> Reading {
+    // One server may run several engines side by side, which add up; the GPUs of one engine all say the same.
+    let mut values: BTreeMap<&str, BTreeMap<&str, f64>> = BTreeMap::new();
+    for (name, labels, value) in text.lines().filter_map(sample) {
+        let engine = label(labels, "engine").or_else(|| label(labels, "dp_rank")).unwrap_or_default();
+        let known = values.entry(name).or_default().entry(engine).or_default();
+        *known = known.max(value);
+    }
+    let first = |names: &[&str]| names.iter().find_map(|name| values.get(*name));
+    let sum = |names: &[&str]| first(names).map(|engines| engines.values().sum::<f64>());
+    let kv_tokens = sum(&TOKENS).filter(|&tokens| tokens > 0.0).map(|tokens| tokens as u32).or(size.kv_tokens);
+    let part = first(&PART_USED).map(|engines| engines.values().sum::<f64>() / engines.len() as f64);
+    let kv_used = part.zip(kv_tokens).map(|(part, all)| part.min(1.0) * f64::from(all)).or_else(|| sum(&TOKENS_USED));
+    Reading {
+        slots: size.slots,
+        kv_tokens,
+        running: sum(&RUNNING).map(|requests| requests as u32),
+        waiting: sum(&WAITING).map_or(0, |requests| requests as u32),
+        kv_used: kv_used.map(|tokens| tokens.round() as u32),
+    }
+}
+
+/// The name, the labels and the value of a line that is of interest.
+fn sample(line: &str) -> Option<(&str, &str, f64)> {
+    let (name, rest) = line.split_at(line.find(['{', ' '])?);
+    [&RUNNING[..], &WAITING, &PART_USED, &TOKENS_USED, &TOKENS].into_iter().find(|names| names.contains(&name))?;
+    let (labels, value) = rest.rsplit_once('}').unwrap_or(("", rest));
+    let number = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
+    let of_label = |name| label(labels, name).and_then(number);
+    let value = match name {
+        VLLM_CACHE => {
+            of_label("kv_cache_size_tokens").or_else(|| Some(of_label("num_gpu_blocks")? * of_label("block_size")?))?
+        }
+        _ => number(value.split_whitespace().next()?)?,
+    };
+    Some((name, labels, value))
+}
+
+fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = labels.trim_start_matches('{').split(',');
+    pairs.find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_engine_is_read_by_its_own_names() {
+        let vllm = r#"# TYPE vllm:num_requests_running gauge
+vllm:num_requests_running{engine="0",model_name="a b}"} 3.0
+vllm:num_requests_running{engine="1",model_name="a b}"} 4.0
+vllm:num_requests_waiting{engine="0",model_name="m"} 1.0
+vllm:num_requests_waiting_by_reason{engine="0",reason="capacity"} 9.0
+vllm:kv_cache_usage_perc{engine="0",model_name="m"} 0.5
+vllm:kv_cache_usage_perc{engine="1",model_name="m"} 2.5e-01
+vllm:cache_config_info{block_size="16",engine="0",mamba_block_size="None",num_gpu_blocks="1000",num_gpu_blocks_override="None"} 1.0
+vllm:cache_config_info{block_size="16",engine="1",kv_cache_size_tokens="16000",num_gpu_blocks="4000"} 1.0"#;
+        let sglang = r#"sglang:num_running_reqs{model_name="m",tp_rank="0"} 7.0
+sglang:num_running_reqs{model_name="m",tp_rank="1"} 7.0
+sglang:num_queue_reqs{model_name="m",tp_rank="0"} 3.0
+sglang:token_usage{model_name="m",tp_rank="0"} 0.66
+sglang:max_total_num_tokens{model_name="m",tp_rank="0"} 50000.0"#;
+        let tgi = "tgi_queue_size 2\ntgi_batch_current_size 5\ntgi_batch_current_max_tokens 6000 1700000000\n";
+        // As llama.cpp b9222 answered with three requests for two slots.
+        let llama = include_str!("../../../tests/replicas/llama_metrics.txt");
+        let size = Reading { slots: Some(2), kv_tokens: Some(4_096), ..Reading::default() };
+        for (text, expected) in [
+            (vllm, (Some(32_000), Some(7), 1, Some(12_000))),
+            (sglang, (Some(50_000), Some(7), 3, Some(33_000))),
+            (tgi, (Some(4_096), Some(5), 2, Some(6_000))),
+            (llama, (Some(4_096), Some(2), 1, None)),
+            ("<html>\ntgi_batch_current_size NaN\ntgi_queue_size -4\n{", (Some(4_096), None, 0, None)),
+        ] {
+            let Reading { kv_tokens, running, waiting, kv_used, .. } = read(text, size);
+            assert_eq!((kv_tokens, running, waiting, kv_used), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The replicas of models, and which request runs on which (decision 0045).
+//!
+//! Invariant L11: a request is placed only on a replica that is ready and has a free slot; beside others, only where KV memory is free for it.
+
+mod guarantees;
+mod prefixes;
+mod row;
+mod wanted;
+
+pub use guarantees::GUARANTEES_MAX;
+use row::Placement;
+pub(crate) use row::Room;
+pub use row::{ReplicaRow, ReplicaStatus};
+
+use super::State;
+use super::table::Table;
+use crate::entry::{
+    End, Guarantee, Hold, LeaseId, Outcome, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaTerms,
+};
+use crate::model::{Incarnation, NodeId, PoolId, Spend, Tenants};
+use crate::time::{LEASE_US, Stamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Most replicas of one model.
+pub const REPLICAS_MAX: usize = 256;
+
+/// One request counts as one part in so many in what is usual.
+const MEMORY: u64 = 32;
+
+/// A request, by its process and its number there.
+pub(crate) type RequestKey = (NodeId, Incarnation, u64);
+
+/// The replicas of all models. A snapshot has them behind the rest of the ledger, and only where there are any.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replicas {
+    pub(crate) sets: Table<PoolId, ReplicaSet, 13>,
+    pub(crate) placed: Table<RequestKey, (PoolId, ReplicaId), 14>,
+}
+
+/// The replicas of one model.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaSet {
+    /// What holds for all of them.
+    pub terms: ReplicaTerms,
+    /// Each of them.
+    pub rows: BTreeMap<ReplicaId, ReplicaRow>,
+    /// Why they could not be looked for, the last time.
+    pub problem: Option<Arc<str>>,
+    /// How many are wanted.
+    pub wanted: u32,
+    /// Requests that waited when that was last worked out.
+    pub waiting: u64,
+    /// Shares and bookings.
+    pub guarantees: Vec<Guarantee>,
+    last_id: u32,
+    last_placed: Option<Stamp>,
+    /// The slots of the one that was last ready, for times without any.
+    last_slots: u64,
+    usual: Usual,
+}
+
+/// Running sums over requests that have ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Usual {
+    requests: u64,
+    took_us: u64,
+    output_tokens: u64,
+}
+
+impl Usual {
+    /// Requests are counted in thousandths, so that their number fades as the sums do.
+    fn note(&mut self, took_us: u64, output_tokens: u64) {
+        for (sum, more) in
+            [(&mut self.requests, 1_000), (&mut self.took_us, took_us), (&mut self.output_tokens, output_tokens)]
+        {
+            *sum = (*sum - *sum / MEMORY).saturating_add(more);
+        }
+    }
+
+    /// How long a request takes; none before one has ended.
+    pub(crate) fn request_us(&self) -> Option<u64> {
+        self.took_us.saturating_mul(1_000).checked_div(self.requests)
+    }
+
+    /// The tokens that a request has written after so long.
+    fn written_in(&self, age_us: u64) -> u64 {
+        age_us.saturating_mul(self.output_tokens).checked_div(self.took_us).unwrap_or(0)
+    }
+}
+
+impl Replicas {
+    /// Whether no model has any.
+    pub fn is_empty(&self) -> bool {
+        self.sets.len() == 0
+    }
+
+    fn release(&mut self, key: RequestKey) -> Option<(&mut ReplicaSet, Placement)> {
+        let (pool, id) = self.placed.remove(&key)?;
+        let set = self.sets.get_mut(&pool)?;
+        let placement = set.rows.get_mut(&id)?.release(key)?;
+        set.drop_left();
+        Some((set, placement))
+    }
+}
+
+impl ReplicaSet {
+    /// Those that take requests.
+    pub fn ready(&self) -> impl Iterator<Item = (ReplicaId, &ReplicaRow)> {
+        self.rows.iter().filter(|(_, row)| row.status == ReplicaStatus::Ready).map(|(&id, row)| (id, row))
+    }
+
+    pub(crate) fn usual(&self) -> Usual {
+        self.usual
+    }
+
+    fn find(&mut self, addresses: &[Arc<str>]) {
+        let mut new: BTreeSet<&Arc<str>> = addresses.iter().take(REPLICAS_MAX).collect();
+        for row in self.rows.values_mut() {
+            match (new.remove(&row.address), row.status) {
+                (false, _) => row.status = ReplicaStatus::Leaving,
+                // It still has what was placed on it, and is checked as a new one.
+                (true, ReplicaStatus::Leaving) => row.status = ReplicaStatus::Starting,
+                (true, _) => {}
+            }
+        }
+        for address in new {
+            self.last_id = self.last_id.wrapping_add(1);
+            self.rows.insert(ReplicaId(self.last_id), ReplicaRow::new(address.clone()));
+        }
+        self.drop_left();
+    }
+
+    fn drop_left(&mut self) {
+        self.rows.retain(|_, row| row.status != ReplicaStatus::Leaving || !row.placements.is_empty());
+    }
+
+    fn place(&mut self, id: ReplicaId, key: RequestKey, need: &ReplicaNeed, now: Stamp) {
+        self.last_placed = Some(now);
+        self.rows.get_mut(&id).into_iter().for_each(|row| row.place(key, need, now));
+        let least = self.ready().map(|(_, row)| row.lead).min().unwrap_or(0);
+        self.rows.values_mut().for_each(|row| row.lead = row.lead.saturating_sub(least));
+    }
+}
+
+impl State {
+    /// The replicas of a model, if anything is known of them.
+    pub fn replicas_of(&self, pool: &str) -> Option<&ReplicaSet> {
+        self.replicas.sets.get(self.names.get(pool)?)
+    }
+
+    /// Those of all models, by the models' names.
+    pub fn replica_sets(&self) -> impl Iterator<Item = (&Arc<str>, &ReplicaSet)> {
+        self.replicas.sets.iter().filter_map(|(id, set)| Some((&self.pools.get(id)?.name, set)))
+    }
+
+    /// What a snapshot has behind the rest.
+    pub fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
+    /// The ledger of a snapshot, with what stood behind it.
+    #[must_use]
+    pub fn with_replicas(self, replicas: Replicas) -> Self {
+        Self { replicas, ..self }
+    }
+
+    /// Where a request of a node's process runs.
+    pub(crate) fn replica_of(&self, who: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
+        self.replicas.placed.get(&(who.node, who.incarnation, seq)).copied()
+    }
+
+    /// Reserves what a request takes of its pool, of its caller's limits and of one replica: all or nothing (L11).
+    pub(super) fn place(
+        &mut self,
+        (who, seq): (LeaseId, u64),
+        (pool, spend, tenants): (PoolId, Spend, &Tenants),
+        (replica, need): (ReplicaId, &ReplicaNeed),
+        short: &mut BTreeSet<PoolId>,
+    ) -> Outcome {
+        // A repeat gives the same answer, whichever replica it names.
+        let known = self.replica_of(who, seq).map(|(_, replica)| replica);
+        let has_room = |set: &ReplicaSet| {
+            let row = set.rows.get(&replica).filter(|row| row.status == ReplicaStatus::Ready);
+            row.is_some_and(|row| row.room(&set.terms).takes(need.tokens()))
+        };
+        if known.is_none() && !self.replicas.sets.get(&pool).is_some_and(has_room) {
+            short.insert(pool);
+        }
+        let hold = match self.reserve(who, seq, pool, spend, tenants, short) {
+            Outcome::Reserved(hold) => hold,
+            other => return other,
+        };
+        if let Some(set) = self.replicas.sets.get_mut(&pool).filter(|_| known.is_none()) {
+            let key = (who.node, who.incarnation, seq);
+            set.place(replica, key, need, self.stamp);
+            self.replicas.placed.insert(key, (pool, replica));
+        }
+        Outcome::Reserved(Hold { replica: known.or(Some(replica)), ..hold })
+    }
+
+    /// Frees what a request held of a replica, if it did.
+    pub(super) fn end_placement(&mut self, who: LeaseId, end: End) {
+        let Some((set, placement)) = self.replicas.release((who.node, who.incarnation, end.seq)) else { return };
+        if let Some(used) = end.used.filter(|used| used.tokens > 0) {
+            set.usual.note(self.stamp.0.saturating_sub(placement.since.0), used.output_tokens);
+        }
+    }
+
+    /// Frees what a process held whose connections are closed: engines end such requests.
+    pub(super) fn lose_placements(&mut self, node: NodeId, incarnation: Incarnation) {
+        let placed = self.replicas.placed.range((node, incarnation, 0)..=(node, incarnation, u64::MAX));
+        for key in placed.map(|(&key, _)| key).collect::<Vec<_>>() {
+            self.replicas.release(key);
+        }
+    }
+
+    pub(super) fn remove_replicas(&mut self, pool: PoolId) {
+        self.replicas.sets.remove(&pool);
+        self.replicas.placed.retain(|_, (of, _)| *of != pool);
+    }
+
+    pub(super) fn change_replicas(&mut self, name: &str, change: &ReplicaChange) -> Outcome {
+        let Some(&pool) = self.names.get(name).filter(|_| self.has_release(3)) else { return Outcome::Nothing };
+        let set = self.replicas.sets.or_insert_with(pool, ReplicaSet::default);
+        match change {
+            ReplicaChange::Found { terms, addresses, problem } => {
+                (set.terms, set.problem) = (*terms, problem.clone());
+                set.find(addresses);
+            }
+            ReplicaChange::Checked(check) => self.check_replica(pool, check),
+            ReplicaChange::Wanted { replicas, waiting } => (set.wanted, set.waiting) = (*replicas, *waiting),
+            ReplicaChange::Guarantee(guarantee) => return set.guarantee(*guarantee, self.windows.quarter),
+        }
+        Outcome::Done
+    }
+
+    fn check_replica(&mut self, pool: PoolId, check: &ReplicaCheck) {
+        let Some(row) = self.replicas.sets.get(&pool).and_then(|set| set.rows.get(&check.replica)) else { return };
+        // Nobody reports the ends of a silent node's requests. An engine that counts its requests says which of them still run; at any
+        // other they count for as long as a request may last.
+        let is_counted = check.found.as_ref().is_ok_and(|reading| reading.running.is_some());
+        let lasts_us = if is_counted { 0 } else { self.pools.get(&pool).map_or(0, |pool| pool.request_us_max) };
+        let is_lost = |&(node, incarnation, _): &RequestKey, placement: &Placement| {
+            let alive = self.nodes.get(&node).filter(|row| row.incarnation == incarnation);
+            let heard = alive.map_or(placement.since, |row| row.renewed.max(placement.since));
+            heard.0.saturating_add(LEASE_US).saturating_add(lasts_us) <= self.stamp.0
+        };
+        let lost = row.placements.iter().filter(|(key, placement)| is_lost(key, placement));
+        let lost: Vec<RequestKey> = lost.map(|(&key, _)| key).collect();
+        let ended_since = row.ended.saturating_sub(check.ended);
+        for key in lost {
+            self.replicas.release(key);
+        }
+        let Some(set) = self.replicas.sets.get_mut(&pool) else { return };
+        let Some(row) = set.rows.get_mut(&check.replica) else { return };
+        match &check.found {
+            Ok(reading) => {
+                row.hear(*reading, (check.began, ended_since), &set.terms, set.usual);
+                set.last_slots = row.slots;
+            }
+            Err(problem) => row.fail(problem.clone()),
+        }
+    }
+}

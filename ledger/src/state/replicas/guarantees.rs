@@ -1,0 +1,64 @@
+//! Parts of a model that belong to teams (decision 0046). Nothing is kept free for them: a team that uses less than its part goes first.
+//!
+//! Invariant L12: the guarantees of a model are together never more than all of it, at any time.
+
+use super::ReplicaSet;
+use crate::entry::{Guarantee, Outcome};
+use crate::model::Scope;
+use std::collections::BTreeMap;
+
+/// Most shares and bookings of one model.
+pub const GUARANTEES_MAX: usize = 256;
+
+impl ReplicaSet {
+    /// What belongs to each team in a quarter of an hour, in percent.
+    pub fn guaranteed(&self, quarter: u64) -> BTreeMap<Scope, u64> {
+        let mut parts = BTreeMap::new();
+        for guarantee in self.guarantees.iter().filter(|guarantee| guarantee.holds_in(quarter)) {
+            *parts.entry(guarantee.team).or_default() += u64::from(guarantee.percent);
+        }
+        parts
+    }
+
+    /// The percent that a guarantee can have for all its time from the quarter `now` on, and the quarter in which no more is free.
+    pub fn free_for(&self, wanted: &Guarantee, now: u64) -> (u64, u64) {
+        let others = || self.guarantees.iter().filter(|other| !is_same(other, wanted));
+        let first = wanted.from_quarter.max(now);
+        // What is taken grows only where a guarantee begins.
+        let beginnings = others().map(|other| other.from_quarter).filter(|&at| at > first && wanted.holds_in(at));
+        let free_in = |quarter| {
+            let taken = others().filter(|other| other.holds_in(quarter)).map(|other| u64::from(other.percent));
+            (100_u64.saturating_sub(taken.sum()), quarter)
+        };
+        beginnings.map(free_in).fold(free_in(first), Ord::min)
+    }
+
+    /// Requests of a team that run.
+    pub fn running_of(&self, team: Scope) -> u64 {
+        self.rows.values().flat_map(|row| row.placements.values()).filter(|one| one.team == Some(team)).count() as u64
+    }
+
+    /// Takes a guarantee that can be kept (L12).
+    pub(super) fn guarantee(&mut self, wanted: Guarantee, now: u64) -> Outcome {
+        self.guarantees.retain(|known| known.until_quarter > now);
+        let known = self.guarantees.iter().position(|known| is_same(known, &wanted));
+        if wanted.percent == 0 {
+            return known.map(|at| self.guarantees.remove(at)).map_or(Outcome::Nothing, |_| Outcome::Done);
+        }
+        if wanted.until_quarter <= wanted.from_quarter.max(now) {
+            return Outcome::Nothing;
+        }
+        let is_full = known.is_none() && self.guarantees.len() >= GUARANTEES_MAX;
+        if is_full || self.free_for(&wanted, now).0 < u64::from(wanted.percent) {
+            return Outcome::Short;
+        }
+        self.guarantees.retain(|known| !is_same(known, &wanted));
+        self.guarantees.push(wanted);
+        self.guarantees.sort_by_key(|known| (known.from_quarter, known.team));
+        Outcome::Done
+    }
+}
+
+fn is_same(one: &Guarantee, other: &Guarantee) -> bool {
+    (one.team, one.from_quarter) == (other.team, other.from_quarter)
+}

@@ -1,0 +1,149 @@
+//! A simulator of engines behind the shipped ledger, beside other ways of routing on the same conversations. `make sim-replicas` prints its
+//! tables; `TRACES` says how many traces are run, each from a seed.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops where it is")]
+
+#[path = "../../../tests/sim/chance.rs"]
+mod chance;
+mod engine;
+mod group;
+mod run;
+mod scenes;
+mod trace;
+
+use engine::Size;
+use run::{Figures, Router, SECOND_US, Setup, run};
+use std::io::Write;
+
+/// Slots run out long before memory does.
+const FEW_SLOTS: Size = Size { slots: 32, kv_tokens: 600_000, says_slots: true };
+
+/// Memory runs out, and nobody is told the slots.
+const LITTLE_MEMORY: Size = Size { slots: 256, kv_tokens: 200_000, says_slots: false };
+
+fn setups(size: Size, users: usize) -> impl Iterator<Item = Setup> {
+    let seeds = std::env::var("TRACES").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
+    (1..=seeds).map(move |seed| Setup {
+        seed,
+        size,
+        users,
+        lasts_us: 330 * SECOND_US,
+        kill_us: None,
+        loss_per_mille: 0,
+        team: None,
+    })
+}
+
+fn ms(sorted_us: &[u64], percent: usize) -> u64 {
+    sorted_us[(sorted_us.len() - 1) * percent / 100] / 1_000
+}
+
+/// Runs these routers and the ledger, and prints a line for each.
+fn side_by_side(what: &str, setup: Setup, others: &[Router]) -> (Figures, Vec<Figures>) {
+    let mut table = format!(
+        "\n{what}, seed {}\nrouter       first token p50/p99 ms  urgent p50/p99 ms  hits (best)  tokens/s  uneven  own queue  KV used  preempted\n",
+        setup.seed
+    );
+    let mut all = Vec::new();
+    for &router in others.iter().chain(&[Router::Ledger]) {
+        let one = run(setup, router);
+        table += &format!(
+            "{:12} {:>13} {:>8} {:>10} {:>7} {:>5.1} ({:.1}) {:>9.0} {:>6.1}% {:>10.2} {:>7.1}%  {} of {}\n",
+            format!("{router:?}"),
+            ms(&one.first_us, 50),
+            ms(&one.first_us, 99),
+            ms(&one.urgent_us, 50),
+            ms(&one.urgent_us, 99),
+            one.hits * 100.0,
+            one.best_hits * 100.0,
+            one.tokens_per_sec,
+            one.uneven * 100.0,
+            one.own_queue,
+            one.kv_used * 100.0,
+            one.preempted,
+            one.requests,
+        );
+        all.push(one);
+    }
+    std::io::stderr().write_all(table.as_bytes()).unwrap();
+    (all.pop().unwrap(), all)
+}
+
+const OTHERS: [Router; 4] = [Router::RoundRobin, Router::Hash, Router::LeastBusy, Router::TargetFirst];
+
+fn most_tokens(all: &[Figures]) -> f64 {
+    all.iter().map(|one| one.tokens_per_sec).fold(0.0, f64::max)
+}
+
+#[test]
+fn replicas_are_even_within_a_tenth_and_hits_within_a_tenth_of_the_best() {
+    for setup in setups(FEW_SLOTS, 16).chain(setups(FEW_SLOTS, 170)) {
+        let (ours, _) = side_by_side(&format!("{} users, 32 slots", setup.users), setup, &OTHERS);
+        assert!(ours.uneven <= 0.1 && ours.hits >= ours.best_hits * 0.9, "{} {}", ours.uneven, ours.hits);
+    }
+}
+
+#[test]
+fn at_full_load_urgent_requests_are_next_and_no_tokens_are_lost() {
+    for setup in setups(FEW_SLOTS, 320) {
+        let (ours, others) = side_by_side("320 users, 32 slots", setup, &OTHERS);
+        assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98);
+        assert!(ours.uneven <= 0.1 && ours.hits >= ours.best_hits * 0.9);
+        assert!(ours.own_queue < 1.0 && ours.most_at_once == 32, "{} {}", ours.own_queue, ours.most_at_once);
+        assert!(others.iter().all(|other| ms(&ours.urgent_us, 99) < ms(&other.urgent_us, 99)));
+    }
+}
+
+#[test]
+fn slots_that_an_engine_does_not_name_are_learned_from_its_queue() {
+    for setup in setups(Size { slots: 48, says_slots: false, ..FEW_SLOTS }, 400) {
+        let (ours, others) = side_by_side("400 users, 48 slots that nobody names", setup, &[Router::Hash]);
+        assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98 && ours.own_queue < 4.0);
+    }
+}
+
+#[test]
+fn where_memory_is_short_no_tokens_are_lost_either() {
+    for setup in setups(LITTLE_MEMORY, 320) {
+        let (ours, others) = side_by_side("320 users, little memory", setup, &OTHERS);
+        assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98 && ours.own_queue < 1.0);
+    }
+}
+
+#[test]
+fn with_a_kill_at_nine_tenths_of_memory_at_most_one_request_in_a_thousand_is_preempted() {
+    for setup in setups(LITTLE_MEMORY, 320) {
+        let (ours, _) = side_by_side(
+            "320 users, little memory, the leader killed",
+            Setup { kill_us: Some(150 * SECOND_US), ..setup },
+            &[],
+        );
+        assert!(ours.kv_used >= 0.9 && ours.preempted * 1_000 <= ours.requests && ours.requests > 5_000);
+    }
+}
+
+#[test]
+fn no_engine_gets_more_than_its_slots_whatever_is_lost_or_repeated() {
+    for setup in setups(FEW_SLOTS, 320) {
+        let setup = Setup { kill_us: Some(50 * SECOND_US), loss_per_mille: 50, lasts_us: 100 * SECOND_US, ..setup };
+        let ours = run(setup, Router::Ledger);
+        assert!(ours.most_at_once == 32 && ours.requests > 1_500, "{} {}", ours.most_at_once, ours.requests);
+    }
+}
+
+#[test]
+fn a_share_is_lent_while_its_team_sleeps_and_is_its_own_when_it_wakes() {
+    for setup in setups(FEW_SLOTS, 320) {
+        let setup = Setup { lasts_us: 120 * SECOND_US, ..setup };
+        let with_team =
+            |users, wakes_us| run(Setup { users: 320 + users, team: Some((users, wakes_us)), ..setup }, Router::Ledger);
+        assert!(with_team(1, 1_000 * SECOND_US).tokens_per_sec >= run(setup, Router::Ledger).tokens_per_sec * 0.98);
+
+        // It asks with the lowest priority, which nobody else would be served at.
+        let one = with_team(1, 60 * SECOND_US);
+        let longest_ms = one.team_us.iter().max().unwrap() / 1_000;
+        assert!(longest_ms < 600 && ms(&one.first_us, 50) > 1_500, "{longest_ms} ms");
+        let part = with_team(300, 60 * SECOND_US).team_part;
+        assert!((0.47..=0.53).contains(&part), "{part}");
+    }
+}

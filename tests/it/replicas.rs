@@ -1,0 +1,315 @@
+//! Replicas of one's own model behind real nodes: how they are found, who is next, where a conversation goes, scaling, and guarantees.
+
+mod llama;
+mod stand_in;
+
+use crate::command::{done, gateway, said};
+use crate::rig::{GATEWAYD, PATIENCE, app, begin, begin_at, client_with, replies, sized, until, waiting};
+use reqwest::Method;
+use serde_json::{Value, json};
+use stand_in::Engine;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use support::{ClusterBuilder, GatewayClient, TestApp};
+
+fn table(settings: &Value) -> toml::Value {
+    toml::Value::try_from(settings).unwrap()
+}
+
+fn listed(engines: &[&Engine], slots: u32) -> toml::Value {
+    let addresses: Vec<&str> = engines.iter().map(|engine| &*engine.address).collect();
+    table(&json!({"find": "list", "addresses": addresses, "slots": slots}))
+}
+
+/// Those that a file names, by a command.
+fn in_file(file: &Path) -> Value {
+    json!({"find": "command", "command": format!("cat '{}'", file.display()), "find_every_ms": 100, "slots": 1, "keep_ms": 500})
+}
+
+async fn start(replicas: toml::Value) -> TestApp {
+    let app = app().pool("m", |pool| pool.set("replicas", replicas)).set("upstream.ping_interval_ms", 200);
+    app.set("scheduling.queue_timeout_ms", 20_000).start().await.unwrap()
+}
+
+/// Waits until a node shows the replicas of `m` so.
+async fn shown(client: &GatewayClient, is_so: impl Fn(&Value) -> bool) -> Value {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        let (_, model) = client.admin(Method::GET, "/replicas/m", None).await.unwrap();
+        if is_so(&model) {
+            return model;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "it never came to be so: {model}");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}
+
+async fn ready(client: &GatewayClient, replicas: u64) -> Value {
+    shown(client, |model| model["ready"] == replicas).await
+}
+
+fn ask(text: &str) -> Value {
+    support::client::chat_body("m", text, 8)
+}
+
+#[tokio::test]
+async fn a_replica_is_checked_before_it_gets_requests_and_one_that_leaves_finishes_what_it_has() {
+    let (dir, old, new) = (tempfile::tempdir().unwrap(), Engine::start().await, Engine::start().await);
+    let file = dir.path().join("replicas");
+    std::fs::write(&file, &old.address).unwrap();
+    let app = start(table(&in_file(&file))).await;
+    assert_eq!(ready(&app.client, 1).await["replicas"][0]["kv_tokens"], 16_000);
+    let first = begin(&app.client, ask("first"), &[]);
+    until(async || old.running() == 1).await;
+
+    new.shared.is_well.store(false, Ordering::SeqCst);
+    std::fs::write(&file, format!("# the new one\r\nhttp://{}/v1\r\n", new.address)).unwrap();
+    let model = shown(&app.client, |model| model["replicas"][1]["problem"] == "its /health answers with 503").await;
+    assert_eq!([&model["replicas"][0]["state"], &model["replicas"][1]["state"]], ["leaving", "starting"]);
+    let second = begin(&app.client, ask("second"), &[]);
+    waiting(&app.client, 1).await;
+    old.open();
+    let first = first.await.unwrap();
+    assert_eq!((first.status, first.header("x-tokligence-provider")), (200, "m#1"));
+    shown(&app.client, |model| model["replicas"][0]["state"] == "starting").await;
+    assert!(new.asked().is_empty());
+
+    new.open();
+    new.shared.is_well.store(true, Ordering::SeqCst);
+    assert_eq!(
+        (second.await.unwrap().status, old.asked(), new.asked()),
+        (200, vec!["first".into()], vec!["second".into()])
+    );
+
+    std::fs::remove_file(&file).unwrap();
+    shown(&app.client, |model| model["problem"].is_string()).await;
+    assert_eq!(app.client.chat(&ask("third")).await.unwrap().status, 200, "a search that fails takes none away");
+    let text = said(&gateway(&app.gateway, &["replica", "list"]).await);
+    assert!(
+        text.contains("m: 1 ready") && text.contains(&new.address) && text.contains("`command` ended with"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn replicas_are_found_by_dns_and_at_kubernetes() {
+    let (dir, engine) = (tempfile::tempdir().unwrap(), Engine::start().await);
+    engine.open();
+    let port: u16 = engine.address.rsplit(':').next().unwrap().parse().unwrap();
+    let by_name = move |pool: support::Pool| {
+        pool.set("base_url", format!("http://localhost:{port}/v1")).set("replicas", table(&json!({"find": "dns"})))
+    };
+    let app = app().pool("m", by_name).start().await.unwrap();
+    assert_eq!(ready(&app.client, 1).await["replicas"][0]["address"], engine.address);
+    assert_eq!(app.client.chat(&ask("x")).await.unwrap().status, 200);
+
+    let slices = |conditions| json!([{"ports": [{"port": port}], "endpoints": [{"addresses": ["127.0.0.1"], "conditions": conditions}]}]);
+    let items = Arc::new(Mutex::new(slices(json!({"ready": false}))));
+    let (api, _server) = stand_in::kubernetes("of-the-pod", items.clone()).await;
+    let app = start(table(&json!({
+        "find": "kubernetes", "service": "models/llama", "find_every_ms": 100,
+        "kubernetes_url": format!("http://{api}"), "kubernetes_dir": dir.path(),
+    })))
+    .await;
+    shown(&app.client, |model| {
+        model["problem"].as_str().is_some_and(|problem| problem.contains("list endpointslices in models"))
+    })
+    .await;
+    std::fs::write(dir.path().join("token"), "of-the-pod\n").unwrap();
+    shown(&app.client, |model| model["replicas"][0]["problem"] == "Kubernetes says that it is not ready").await;
+    *items.lock().unwrap() = slices(json!({"ready": true}));
+    assert_eq!(app.client.chat(&ask("x")).await.unwrap().status, 200);
+    *items.lock().unwrap() = slices(json!({"ready": false, "terminating": true}));
+    shown(&app.client, |model| model["replicas"] == json!([])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_have_one_queue_before_all_replicas_also_after_the_leaders_death() {
+    let mut engines = [Engine::start().await, Engine::start().await];
+    // Of two that are alike the one with the lower address is first.
+    engines.sort_by_key(|engine| engine.address.clone());
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("scheduling.aging_quantum_ms", 0);
+    let mut cluster =
+        cluster.set("provider.local.m.replicas", listed(&[&engines[0], &engines[1]], 1)).start().await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let [one, other] = [leader % 3, (leader + 1) % 3].map(|node| cluster.clients[node].clone());
+    ready(&one, 2).await;
+    let mut pending = vec![begin(&one, ask("runs"), &[])];
+    until(async || engines[0].running() == 1).await;
+    let dies = cluster.clients[leader - 1].clone();
+    let lost = tokio::spawn(async move { dies.chat(&ask("dies")).await });
+    until(async || engines[1].running() == 1).await;
+    for (client, priority) in [(&one, 7), (&other, 5), (&one, 3), (&other, 1)] {
+        pending.push(begin_at(client, priority, ask(&priority.to_string())));
+    }
+    shown(&other, |model| model["waiting"] == 4).await;
+
+    // The engine says that the dead node's request is gone, and the new leader knows that the other one runs.
+    cluster.nodes[leader - 1].kill9().await.unwrap();
+    assert!(lost.await.unwrap().is_err());
+    until(async || engines[1].asked().len() == 2).await;
+    engines[1].open();
+    until(async || engines[1].asked().len() == 5).await;
+    engines[0].open();
+    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert_eq!(engines[1].asked(), ["dies", "1", "3", "5", "7"]);
+    assert_eq!(engines.each_ref().map(|engine| engine.shared.most_running.load(Ordering::SeqCst)), [1, 1]);
+}
+
+#[tokio::test]
+async fn memory_is_reserved_by_the_prompt_and_the_usual_answer_and_not_by_the_cap() {
+    let engine = Engine::start().await;
+    let app = start(listed(&[&engine], 100)).await;
+    ready(&app.client, 1).await;
+    // With 1,024 for each answer three of these fit 16,000 tokens.
+    let pending = (0..5).map(|_| begin(&app.client, sized("m", &"x".repeat(4_000), 30_000), &[])).collect();
+    let model = shown(&app.client, |model| model["waiting"] == 2 && model["replicas"][0]["engine_running"] == 3).await;
+    assert_eq!(model["replicas"][0]["kv_held_tokens"], 3 * (4_012 + 1_024));
+    engine.open();
+    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+}
+
+#[tokio::test]
+async fn a_request_that_one_replica_fails_goes_to_another() {
+    let engines = [Engine::start().await, Engine::start().await];
+    engines.iter().for_each(Engine::open);
+    let app = app().pool("m", {
+        let replicas = listed(&[&engines[0], &engines[1]], 4);
+        |pool| pool.set("replicas", replicas)
+    });
+    let app = app.set("circuit.failures", 1).start().await.unwrap();
+    ready(&app.client, 2).await;
+    engines[0].shared.fails.store(true, Ordering::SeqCst);
+    for number in 0..6 {
+        assert_eq!(app.client.chat(&ask(&format!("number {number}"))).await.unwrap().status, 200);
+    }
+    assert!(!engines[0].asked().is_empty() && engines[1].asked().len() == 6);
+    engines[1].shared.fails.store(true, Ordering::SeqCst);
+    assert!(app.client.chat(&ask("nobody")).await.unwrap().status >= 500);
+    shown(&app.client, |model| model["replicas"].as_array().unwrap().iter().all(|one| one["running"] == 0)).await;
+}
+
+/// One call of KEDA about a model: the message of its answer, or the code of its refusal.
+async fn keda(app: &TestApp, call: &str, model: &str) -> Result<Vec<u8>, String> {
+    let field = |tag: u8, bytes: &[u8]| [&[tag << 3 | 2, u8::try_from(bytes.len()).unwrap()], bytes].concat();
+    let object = [field(1, b"llama"), field(3, &[field(1, b"model"), field(2, model.as_bytes())].concat())].concat();
+    let message = if call == "GetMetrics" { field(1, &object) } else { object };
+    let frame = [&[0, 0, 0, 0, u8::try_from(message.len()).unwrap()], &message[..]].concat();
+    let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy().build().unwrap();
+    let request = client.post(app.client.url(&format!("/externalscaler.ExternalScaler/{call}")));
+    let mut answer = request.header("content-type", "application/grpc").body(frame).send().await.unwrap();
+    match answer.headers().get("grpc-status") {
+        Some(code) => Err(code.to_str().unwrap().to_owned()),
+        None => Ok(answer.chunk().await.unwrap().unwrap()[5..].to_vec()),
+    }
+}
+
+#[tokio::test]
+async fn from_zero_a_request_has_a_replica_wanted_and_waits_for_it_with_pings() {
+    let (dir, engine) = (tempfile::tempdir().unwrap(), Engine::start().await);
+    let file = dir.path().join("replicas");
+    std::fs::write(&file, "").unwrap();
+    let replicas = table(&in_file(&file));
+    let app = app().pool("m", |pool| pool.set("replicas", replicas)).set("upstream.ping_interval_ms", 100);
+    let app = app.set("scheduling.queue_timeout_ms", 100).start().await.unwrap();
+    shown(&app.client, |model| model["problem"].is_null()).await;
+    assert_eq!(
+        (keda(&app, "IsActive", "m").await, keda(&app, "IsActive", "other").await),
+        (Ok(vec![]), Err("5".into()))
+    );
+    let hurried = app.client.chat_with(&ask("hurried"), &[("x-tokligence-timeout-ms", "100")]).await.unwrap();
+    crate::rig::assert_told_to_wait(&hurried);
+
+    let mut body = ask("first");
+    body["stream"] = true.into();
+    let head = tokio::spawn(app.client.request(Method::POST, "/v1/chat/completions").json(&body).send());
+    shown(&app.client, |model| model["wanted"] == 1 && model["waiting"] == 1).await;
+    assert_eq!(app.client.metrics().await.unwrap().get("tokligence_replicas_wanted", &[("model", "m")]), Some(1.0));
+    for call in ["IsActive", "StreamIsActive"] {
+        assert_eq!(keda(&app, call, "m").await, Ok(vec![8, 1]));
+    }
+    for call in ["GetMetricSpec", "GetMetrics"] {
+        assert_eq!(keda(&app, call, "m").await.unwrap(), b"\x0a\x13\x0a\x0freplicas-wanted\x10\x01");
+    }
+    tokio::time::sleep(std::time::Duration::from_millis(600)).await;
+    assert!(!head.is_finished(), "nothing starts yet, so that it may still get a refusal with its status");
+
+    engine.shared.is_well.store(false, Ordering::SeqCst);
+    std::fs::write(&file, &engine.address).unwrap();
+    let mut answer = tokio::time::timeout(PATIENCE, head).await.unwrap().unwrap().unwrap();
+    assert!(answer.chunk().await.unwrap().unwrap().starts_with(b":") && engine.asked().is_empty());
+    engine.open();
+    engine.shared.is_well.store(true, Ordering::SeqCst);
+    assert!(answer.text().await.unwrap().contains("word"));
+    shown(&app.client, |model| model["wanted"] == 0).await;
+}
+
+#[tokio::test]
+async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_refused() {
+    let engine = Engine::start().await;
+    let mut app = start(listed(&[&engine], 2)).await;
+    for team in ["search", "evals"] {
+        app.client.admin(Method::POST, "/teams", Some(&json!({ "name": team }))).await.unwrap();
+    }
+    let of_team = client_with(&app, json!({"name": "theirs", "team": "search", "priority": 9})).await;
+    let urgent = client_with(&app, json!({"name": "urgent", "priority": 0, "priority_ceiling": 0})).await;
+    done(&app.gateway, &["replica", "share", "m", "--team", "search", "--percent", "50"]).await;
+    let mut pending: Vec<_> = (0..4).map(|_| begin(&urgent, ask("other"), &[])).collect();
+    shown(&app.client, |model| model["waiting"] == 2 && engine.running() == 2).await;
+    pending.extend((0..2).map(|_| begin(&of_team, ask("team"), &[])));
+    shown(&app.client, |model| model["waiting"] == 4).await;
+    // Its first request goes first; with that it has its half, and the second one waits for its priority.
+    for count in [3, 4] {
+        engine.shared.answers.add_permits(1);
+        until(async || engine.asked().len() == count).await;
+    }
+    assert_eq!(engine.asked(), ["other", "other", "team", "other"]);
+    engine.open();
+    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+
+    let book = |percent| {
+        ["replica", "book", "m", "--team", "evals", "--percent", percent, "--from", "tuesday 22:00", "--until", "06:00"]
+    };
+    let refused = said(&gateway(&app.gateway, &book("60")).await);
+    assert!(refused.contains("cannot be kept") && refused.contains("only 50 %"), "{refused}");
+    let booked = done(&app.gateway, &book("50")).await["guarantees"][1].clone();
+    assert!(
+        booked["from"].as_str().unwrap().contains("T22:00") && booked["until"].as_str().unwrap().contains("T06:00"),
+        "{booked}"
+    );
+    assert_eq!((&booked["team"], &booked["in_force"]), (&json!("evals"), &json!(false)));
+
+    app.restart().await.unwrap();
+    let page = crate::console::signed_in(&app).await.get("/console/models/m").await.1;
+    assert!(page.contains(&engine.address) && page.contains("evals") && page.contains("Guarantee it"), "{page}");
+    let left =
+        done(&app.gateway, &["replica", "cancel", "m", "--team", "evals", "--from", booked["from"].as_str().unwrap()])
+            .await;
+    assert_eq!(left["guarantees"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_route_adds_a_model_with_replicas_and_has_no_node_run_a_command() {
+    let (dir, engine) = (tempfile::tempdir().unwrap(), Engine::start().await);
+    engine.open();
+    let app = app().pool("other", |pool| pool).start().await.unwrap();
+    let add = async |replicas: Value| {
+        let body = json!({"set": {"base_url": format!("http://{}/v1", engine.address), "replicas": replicas}, "untested": true});
+        app.client.admin(Method::PUT, "/models/m", Some(&body)).await.unwrap()
+    };
+    let file = dir.path().join("ran");
+    for replicas in [
+        json!({"find": "command", "command": format!("touch '{}'", file.display())}),
+        json!({"find": "kubernetes", "service": "a/b", "kubernetes_url": format!("http://{}", engine.address), "kubernetes_dir": dir.path()}),
+    ] {
+        let (status, refusal) = add(replicas).await;
+        assert!(status == 400 && refusal.to_string().contains("files only"), "{status} {refusal}");
+    }
+    assert_eq!(add(json!({"find": "list"})).await.0, 400);
+    assert_eq!(add(json!({"find": "list", "addresses": [engine.address]})).await.0, 200);
+    assert_eq!((app.client.chat(&ask("x")).await.unwrap().status, file.exists()), (200, false));
+
+    app.client.admin(Method::DELETE, "/models/m", None).await.unwrap();
+    app.client.metrics_until(PATIENCE, |metrics| metrics.sum("tokligence_replicas", &[]) == 0.0).await.unwrap();
+}

@@ -1,0 +1,120 @@
+//! Stands in for an engine whose answers a test holds back, with the metrics of vLLM; and for the API of Kubernetes.
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+/// An engine with KV memory for 16,000 tokens.
+pub(super) struct Engine {
+    pub(super) address: String,
+    pub(super) shared: Arc<Shared>,
+    server: JoinHandle<()>,
+}
+
+pub(super) struct Shared {
+    pub(super) is_well: AtomicBool,
+    /// It passes its checks, and fails every request.
+    pub(super) fails: AtomicBool,
+    /// An answer takes one.
+    pub(super) answers: Semaphore,
+    /// The last message of each request, in the order in which they came.
+    pub(super) asked: Mutex<Vec<String>>,
+    pub(super) running: AtomicU64,
+    pub(super) most_running: AtomicU64,
+}
+
+/// A request that runs, until it is answered or its connection closes.
+struct Running(Arc<Shared>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.running.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Engine {
+    /// One that holds every answer back.
+    pub(super) async fn start() -> Self {
+        let (fails, asked, running, most_running) = Default::default();
+        let shared =
+            Arc::new(Shared { is_well: true.into(), fails, answers: Semaphore::new(0), asked, running, most_running });
+        let routes = Router::new()
+            .route("/health", get(health))
+            .route("/metrics", get(metrics))
+            .route("/v1/chat/completions", post(chat));
+        let (address, server) = serve(routes.with_state(shared.clone())).await;
+        Self { address, shared, server }
+    }
+
+    /// It answers at once from now on.
+    pub(super) fn open(&self) {
+        self.shared.answers.add_permits(1_000_000);
+    }
+
+    pub(super) fn asked(&self) -> Vec<String> {
+        self.shared.asked.lock().unwrap().clone()
+    }
+
+    pub(super) fn running(&self) -> u64 {
+        self.shared.running.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        self.server.abort();
+    }
+}
+
+async fn serve(routes: Router) -> (String, JoinHandle<()>) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    (listener.local_addr().unwrap().to_string(), tokio::spawn(async { axum::serve(listener, routes).await.unwrap() }))
+}
+
+async fn health(State(shared): State<Arc<Shared>>) -> StatusCode {
+    if shared.is_well.load(Ordering::SeqCst) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+}
+
+async fn metrics(State(shared): State<Arc<Shared>>) -> String {
+    let running = shared.running.load(Ordering::SeqCst);
+    format!(
+        "vllm:num_requests_running{{engine=\"0\"}} {running}.0\nvllm:cache_config_info{{block_size=\"16\",num_gpu_blocks=\"1000\"}} 1.0\n"
+    )
+}
+
+async fn chat(State(shared): State<Arc<Shared>>, Json(body): Json<Value>) -> Response {
+    let last = &body["messages"].as_array().unwrap().last().unwrap()["content"];
+    shared.asked.lock().unwrap().push(last.as_str().unwrap().to_owned());
+    if shared.fails.load(Ordering::SeqCst) {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    }
+    shared.most_running.fetch_max(shared.running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+    let _running = Running(shared.clone());
+    shared.answers.acquire().await.unwrap().forget();
+    let (said, usage) =
+        (json!({"role": "assistant", "content": "word"}), json!({"prompt_tokens": 5, "completion_tokens": 1}));
+    if body["stream"] == true {
+        let chunk = json!({"choices": [{"index": 0, "delta": said, "finish_reason": "stop"}], "usage": usage});
+        return ([("content-type", "text/event-stream")], format!("data: {chunk}\n\ndata: [DONE]\n\n")).into_response();
+    }
+    Json(json!({"choices": [{"index": 0, "message": said, "finish_reason": "stop"}], "usage": usage})).into_response()
+}
+
+/// Gives these items to whoever asks with this token for the EndpointSlices of `models/llama`.
+pub(super) async fn kubernetes(token: &'static str, items: Arc<Mutex<Value>>) -> (String, JoinHandle<()>) {
+    let list = move |uri: Uri, headers: HeaderMap| async move {
+        assert_eq!(uri.query(), Some("labelSelector=kubernetes.io%2Fservice-name%3Dllama"));
+        match headers.get("authorization").is_some_and(|said| *said == format!("Bearer {token}")) {
+            true => Json(json!({"kind": "EndpointSliceList", "items": *items.lock().unwrap()})).into_response(),
+            false => StatusCode::FORBIDDEN.into_response(),
+        }
+    };
+    serve(Router::new().route("/apis/discovery.k8s.io/v1/namespaces/models/endpointslices", get(list))).await
+}
