@@ -113,7 +113,7 @@ groups:
           summary: "{{ $labels.instance }} reaches neither Redis nor the database: keys that it does not know get {{ $labels.mode }}."
           runbook: docs/operations.md#while-postgres-or-redis-is-down
       - alert: GatewayDoctorFinds
-        expr: max by (job, instance, kind) (tokligence_finding{kind=~"disk_.*|ledgers_differ|database_down|redis_down|provider_silent|provider_slow|cloud_token|client_loops|two_clusters|node_twice|copied_data"}) == 1
+        expr: max by (job, instance, kind) (tokligence_finding{kind=~"disk_.*|ledgers_differ|database_down|redis_down|provider_silent|provider_slow|replica_down|replicas_unknown|cloud_token|client_loops|two_clusters|node_twice|copied_data"}) == 1
         for: 2m
         labels: { severity: warning }
         annotations:

@@ -2,7 +2,7 @@
 //! and checks them.
 
 use ledger::entry::{Op, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed};
-use ledger::state::{ReplicaSet, ReplicaStatus, State};
+use ledger::state::{ReplicaRow, ReplicaSet, ReplicaStatus, State};
 use raft::Leader;
 use reqwest::Url;
 use std::sync::{Arc, OnceLock};
@@ -20,6 +20,13 @@ pub struct Replica {
     pub base: Url,
 }
 
+impl Replica {
+    /// As clients and people see it.
+    pub fn name(&self, target: &str) -> String {
+        format!("{target}#{}", self.id.0)
+    }
+}
+
 /// This node's way to what the ledger knows of replicas.
 #[derive(Default)]
 pub struct Replicas {
@@ -33,7 +40,7 @@ impl Replicas {
     }
 
     /// Reads this node's copy of the ledger.
-    pub(crate) fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
+    pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
         self.leader.get().map(|leader| leader.with_state(read))
     }
 
@@ -50,6 +57,12 @@ impl Replicas {
     pub fn is_starting(&self, pool: &str) -> bool {
         let starts = |status| matches!(status, ReplicaStatus::Starting | ReplicaStatus::Failing);
         self.with_set(pool, |set| set.rows.values().any(|row| starts(row.status))).unwrap_or(false)
+    }
+
+    /// Those that are ready.
+    pub fn ready(&self, pool: &str, base: &Url) -> Vec<Replica> {
+        let replica = |(id, row): (ReplicaId, &ReplicaRow)| Some(Replica { id, base: at(base, &row.address)? });
+        self.with_set(pool, |set| set.ready().filter_map(replica).collect()).unwrap_or_default()
     }
 
     /// How many replicas of a model are wanted.

@@ -36,7 +36,7 @@
 //! * **L9** The same log gives the same ledger, and the same digest, on every node and in every build.
 //! * **L10** What the limits allow is served: while enough is asked for, at least 95 % of it, also while a minority of the nodes is down, and
 //!   within five seconds after every other fault. A fault may cost what comes in within a second, once.
-//! * **L11** A request is placed only on a replica that is ready and has a free slot; beside others, only where KV memory is free for it.
+//! * **L11** A request is placed only on a replica that is ready; beside another one, only where a slot and KV memory are free for it.
 //! * **L12** The guarantees of a model are together never more than all of it, at any time.
 //!
 //! Three things come on top of the limits: what a request uses beyond its reservation, which is counted as debt and paid by refill;

@@ -277,7 +277,13 @@ fn of_queue(app: &App, queue: &Queue) -> Option<Found> {
     let part = |limit: u64, used: u64| used.saturating_mul(1_000) / limit.max(1);
     let fullest = limits.into_iter().filter_map(|(limit, used, name, flag)| Some((part(limit?, used), name, flag)));
     let fullest = fullest.max_by_key(|(part, ..)| *part);
+    let has_replicas =
+        app.replicas.with_state(|state| state.replicas_of(model).is_some_and(|set| set.wanted > 0)) == Some(true);
     let (which, next) = match fullest {
+        _ if has_replicas && fullest.is_none_or(|(part, ..)| part < FULL_FROM) => (
+            "no replica has room".to_owned(),
+            format!("`gateway replica list {}` says how many are wanted", word(model)),
+        ),
         // Between two leaders requests wait for a moment.
         Some((part, ..)) if part < FULL_FROM && *longest < NOT_FULL_AFTER => return None,
         Some((part, ..)) if part < FULL_FROM => (

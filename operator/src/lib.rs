@@ -31,6 +31,7 @@ mod reconcile;
 mod recorded;
 mod refusals;
 mod replays;
+mod replica_findings;
 mod revocations;
 mod routes;
 mod rule_documents;

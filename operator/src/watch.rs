@@ -3,6 +3,7 @@
 use crate::cloud_findings::of_clouds;
 use crate::findings::{self, Found, named};
 use crate::provider_findings::of_providers;
+use crate::replica_findings::of_replicas;
 use engine::App;
 use futures_util::future::BoxFuture;
 use ledger::model::Scope;
@@ -28,6 +29,7 @@ pub(crate) fn look(app: &App) {
     let mut all = findings::of_itself(app);
     all.extend(of_providers(app));
     all.extend(of_clouds(app));
+    all.extend(of_replicas(app));
     app.findings.update(all, base::clock::wall_us());
 }
 

@@ -40,6 +40,9 @@ struct Metric {
     name: String,
     #[prost(int64, tag = "2")]
     value: i64,
+    /// The same, as later releases of KEDA would rather have it.
+    #[prost(double, tag = "3")]
+    fraction: f64,
 }
 
 /// The `metadata` of the trigger that a request is about; none where it is no such request. That of `GetMetrics` has it one level down.
@@ -57,7 +60,7 @@ pub fn active(result: bool) -> Vec<u8> {
 
 /// The answer to `GetMetricSpec` or `GetMetrics`.
 pub fn metric(name: &str, value: u32) -> Vec<u8> {
-    frame(&Metrics { metrics: vec![Metric { name: name.to_owned(), value: value.into() }] })
+    frame(&Metrics { metrics: vec![Metric { name: name.to_owned(), value: value.into(), fraction: value.into() }] })
 }
 
 /// Shape: a byte that says it is not compressed, its length in four bytes, the message.

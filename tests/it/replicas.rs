@@ -190,6 +190,17 @@ async fn a_request_that_one_replica_fails_goes_to_another() {
     shown(&app.client, |model| model["replicas"].as_array().unwrap().iter().all(|one| one["running"] == 0)).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn where_limits_do_not_count_a_request_goes_to_any_replica_that_is_ready() {
+    let engine = Engine::start().await;
+    engine.open();
+    let replicas = listed(&[&engine], 1);
+    let app =
+        app().pool("m", |pool| pool.set("replicas", replicas)).set("scheduling.enabled", false).start().await.unwrap();
+    ready(&app.client, 1).await;
+    assert_eq!((app.client.chat(&ask("x")).await.unwrap().status, engine.asked().len()), (200, 1));
+}
+
 /// One call of KEDA about a model: the message of its answer, or the code of its refusal.
 async fn keda(app: &TestApp, call: &str, model: &str) -> Result<Vec<u8>, String> {
     let field = |tag: u8, bytes: &[u8]| [&[tag << 3 | 2, u8::try_from(bytes.len()).unwrap()], bytes].concat();
@@ -230,7 +241,10 @@ async fn from_zero_a_request_has_a_replica_wanted_and_waits_for_it_with_pings() 
         assert_eq!(keda(&app, call, "m").await, Ok(vec![8, 1]));
     }
     for call in ["GetMetricSpec", "GetMetrics"] {
-        assert_eq!(keda(&app, call, "m").await.unwrap(), b"\x0a\x13\x0a\x0freplicas-wanted\x10\x01");
+        assert_eq!(
+            keda(&app, call, "m").await.unwrap(),
+            b"\x0a\x1c\x0a\x0freplicas-wanted\x10\x01\x19\0\0\0\0\0\0\xf0\x3f"
+        );
     }
     tokio::time::sleep(std::time::Duration::from_millis(600)).await;
     assert!(!head.is_finished(), "nothing starts yet, so that it may still get a refusal with its status");

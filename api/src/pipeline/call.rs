@@ -169,7 +169,7 @@ async fn send(
     let (read, pool) = (&*read, &read.fit.found.pool);
     let replica = read.attempts.replicas.at.as_deref();
     if let Some(replica) = replica {
-        context.provider = Some(format!("{}#{}", target.name, replica.id.0).into());
+        context.provider = Some(replica.name(&target.name).into());
     }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
     if read.caller.pass.is_none() {

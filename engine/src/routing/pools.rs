@@ -1,8 +1,9 @@
 //! Every pool of this gateway, by the names that requests say: aliases, exact names, then the longest wildcard. Made of the node's file and of
 //! the models that were added to it, anew whenever one of the two changes; what did not change goes on as it is.
 
-use super::{Accounts, Pool, ResolvedModel, Target};
+use super::{Accounts, Place, Pool, ResolvedModel, Target};
 use crate::cloud::CloudIdentities;
+use reqwest::Url;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -119,6 +120,19 @@ impl Pools {
             Some(bad) => Err(bad),
             None => Ok(table.all().next().cloned()),
         }
+    }
+
+    /// The one target of a pool as it would be at another base URL, under another name: to try one of its replicas.
+    pub fn target_at(&self, pool: &Pool, name: String, base: &Url) -> Option<Target> {
+        let written = self.configured().served.provider.local.pools.get(&*pool.label)?.targets(&pool.label).pop()?;
+        let target = store::config::Target { name, base_url: base.to_string(), ..written };
+        let target = Target::new(&pool.label, &target, true, None).ok()?;
+        if let (Place::Http { credentials, .. }, Place::Http { credentials: own, .. }) =
+            (&target.place, &pool.first().place)
+        {
+            credentials.set(own.in_force());
+        }
+        Some(target)
     }
 
     fn table(&self) -> Arc<Table> {

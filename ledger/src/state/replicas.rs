@@ -1,6 +1,6 @@
 //! The replicas of models, and which request runs on which (decision 0045).
 //!
-//! Invariant L11: a request is placed only on a replica that is ready and has a free slot; beside others, only where KV memory is free for it.
+//! Invariant L11: a request is placed only on a replica that is ready; beside another one, only where a slot and KV memory are free for it.
 
 mod guarantees;
 mod prefixes;

@@ -27,6 +27,7 @@ fn setups(size: Size, users: usize) -> impl Iterator<Item = Setup> {
         seed,
         size,
         users,
+        output_times: 1,
         lasts_us: 330 * SECOND_US,
         kill_us: None,
         loss_per_mille: 0,
@@ -119,6 +120,21 @@ fn with_a_kill_at_nine_tenths_of_memory_at_most_one_request_in_a_thousand_is_pre
             &[],
         );
         assert!(ours.kv_used >= 0.9 && ours.preempted * 1_000 <= ours.requests && ours.requests > 5_000);
+    }
+}
+
+#[test]
+fn long_answers_of_models_that_reason_are_hardly_preempted_either() {
+    for setup in setups(Size { kv_tokens: 400_000, ..LITTLE_MEMORY }, 320) {
+        let setup = Setup { output_times: 6, lasts_us: 900 * SECOND_US, ..setup };
+        let (ours, others) = side_by_side(
+            "320 users, little memory, answers six times as long",
+            setup,
+            &[Router::Hash, Router::LeastBusy],
+        );
+        assert!(ours.kv_used >= 0.9 && ours.preempted * 1_000 <= ours.requests);
+        // The others fill all memory, at the price of preempting one request in six.
+        assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.97);
     }
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct Setup {
     pub(crate) seed: u64,
     pub(crate) size: Size,
     pub(crate) users: usize,
+    /// Answers are so many times as long as those of a chat.
+    pub(crate) output_times: u64,
     pub(crate) lasts_us: u64,
     /// When the leader is killed. It does not come back.
     pub(crate) kill_us: Option<u64>,
@@ -171,7 +173,7 @@ impl World {
     fn think(&mut self, user: usize) {
         if self.users[user].turns.is_empty() {
             self.conversations += 1;
-            self.users[user].turns = conversation(self.setup.seed, self.conversations);
+            self.users[user].turns = conversation(self.setup.seed, self.conversations, self.setup.output_times);
         }
         let asks_us = self.group.now_us.max(self.wakes_us(user).unwrap_or(0)) + self.turn(user).think_us;
         (self.users[user].asks_us, self.users[user].asked_us) = (Some(asks_us), asks_us);
@@ -295,7 +297,7 @@ impl World {
 
     /// Nobody asks any more: every request is answered, and then nothing is held.
     fn drain(&mut self) {
-        let until_us = self.group.now_us + 120 * SECOND_US;
+        let until_us = self.group.now_us + 120 * SECOND_US * self.setup.output_times;
         while self.users.iter().any(|user| user.asks_us.is_none()) || self.group.state.outstanding() > 0 {
             assert!(self.group.now_us < until_us, "something waits or is held for ever: {:?}", self.group.set());
             self.tick(false);

@@ -62,8 +62,8 @@ fn the_ledger_places_nothing_where_there_is_no_room_whatever_a_leader_proposes()
     assert_eq!(place(1, 2, 10), None, "it has passed no check");
     assert_eq!(place(2, 1, 60_000), Some(1));
     assert_eq!(place(2, 2, 60_000), Some(1), "a repeat stays where it is");
-    assert_eq!(place(3, 1, 37_001), None, "its memory");
-    assert_eq!(place(4, 1, 37_000), Some(1));
+    assert_eq!(place(3, 1, 40_001), None, "its memory");
+    assert_eq!(place(4, 1, 40_000), Some(1));
     assert_eq!(place(5, 1, 0), None, "its slots");
 }
 
@@ -131,6 +131,8 @@ fn what_a_dead_node_had_is_free_when_its_engine_or_its_next_process_or_the_time_
 fn requests_of_other_clients_take_room() {
     let mut group = ready(1, Reading { running: Some(2), ..TWO_SLOTS });
     (1..=2).for_each(|user| group.ask(1, user, 5, need(2, 10)));
+    assert_eq!(wait(&mut group, 200).len(), 1, "one, since its figures may be old");
+    check(&mut group, 1, Reading { running: Some(2), ..TWO_SLOTS });
     assert!(wait(&mut group, 200).is_empty());
     check(&mut group, 1, Reading { running: Some(1), ..TWO_SLOTS });
     assert_eq!(wait(&mut group, 200).len(), 1);

@@ -35,7 +35,7 @@ impl Turn {
 }
 
 /// The turns of a conversation, the last one first. One in twenty is urgent; one answer in ten is several times as long as the others.
-pub(crate) fn conversation(seed: u64, number: u64) -> Vec<Turn> {
+pub(crate) fn conversation(seed: u64, number: u64, output_times: u64) -> Vec<Turn> {
     let mut chance = Chance::new(Chance::new((seed << 32) + number).next());
     let (system, priority) = (chance.between(0, 5).saturating_sub(3), if chance.per_mille(50) { 0 } else { 5 });
     let (mut known_tokens, mut prompt_before) = (SYSTEM_TOKENS, 0);
@@ -43,6 +43,7 @@ pub(crate) fn conversation(seed: u64, number: u64) -> Vec<Turn> {
     for _ in 0..chance.between(1, 12) {
         let prompt_tokens = known_tokens + chance.between(50, 1_200);
         let output_tokens = if chance.per_mille(100) { chance.between(600, 2_000) } else { chance.between(20, 500) };
+        let output_tokens = output_tokens * output_times;
         let think_us = chance.between(200_000, 4_000_000);
         turns.push(Turn {
             conversation: number,

@@ -9,9 +9,11 @@ use crate::model_documents::Edit;
 use crate::model_edits::{self, ModelChange};
 use axum::extract::{Request, State};
 use axum::response::Response;
+use engine::replicas::Replica;
 use engine::upstream::ModelTrial;
 use http::StatusCode;
 use serde_json::{Map, Value, json as value};
+use std::sync::Arc;
 use store::config::{Origin, Pool, Target};
 use store::identity::OutsideChange;
 
@@ -153,7 +155,12 @@ async fn try_first(admin: &Admin, name: &str, edit: &Edit) -> Result<Vec<Value>,
 pub(super) async fn test(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
     let found = admin.app.pools.find(&name).ok_or_else(|| AdminError::NotFound(format!("model `{name}`")))?;
     let mut targets = Vec::new();
-    for target in &found.pool.targets {
+    let (pool, first) = (&found.pool, found.pool.first());
+    let replicas = first.base().map(|base| admin.app.replicas.ready(&pool.label, base)).unwrap_or_default();
+    let at_replica =
+        |replica: Replica| admin.app.pools.target_at(pool, replica.name(&first.name), &replica.base).map(Arc::new);
+    let of_replicas: Vec<_> = replicas.into_iter().filter_map(at_replica).collect();
+    for target in if of_replicas.is_empty() { &pool.targets } else { &of_replicas } {
         let calls = admin.app.client.try_model(target, &found.model).await;
         targets.push(value!({ "target": &*target.name, "calls": calls }));
     }

@@ -99,10 +99,11 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// Whether one more request fits. A replica that holds nothing of ours takes any length: whether that is too long, its engine knows best.
+    /// Whether one more request fits. A replica that holds nothing of ours takes any: whether that is too long its engine knows best, and
+    /// the figures of some engines stand still until they have work again.
     pub(crate) fn takes(&self, tokens: u64) -> bool {
-        self.running < self.slots
-            && (self.placed == 0 || self.kv_tokens.is_none_or(|most| self.held_tokens + tokens <= most))
+        self.placed == 0
+            || self.running < self.slots && self.kv_tokens.is_none_or(|most| self.held_tokens + tokens <= most)
     }
 
     pub(crate) fn add(&mut self, tokens: u64) {
