@@ -90,6 +90,11 @@ async fn a_replica_is_checked_before_it_gets_requests_and_one_that_leaves_finish
         text.contains("m: 1 ready") && text.contains(&new.address) && text.contains("`command` ended with"),
         "{text}"
     );
+    let findings = said(&gateway(&app.gateway, &["doctor"]).await);
+    assert!(findings.contains("the replicas of m cannot be looked for"), "{findings}");
+    // Not the base URL, at which another upstream stands.
+    let tried = said(&gateway(&app.gateway, &["model", "test", "m"]).await);
+    assert!(tried.contains("m#2") && new.asked().len() == 5 && app.upstream.calls().is_empty(), "{tried}");
 }
 
 #[tokio::test]

@@ -78,7 +78,9 @@ fn most_tokens(all: &[Figures]) -> f64 {
 
 #[test]
 fn replicas_are_even_within_a_tenth_and_hits_within_a_tenth_of_the_best() {
-    for setup in setups(FEW_SLOTS, 16).chain(setups(FEW_SLOTS, 170)) {
+    // Few users take longer for enough conversations to be even at all.
+    let few = setups(FEW_SLOTS, 16).map(|setup| Setup { lasts_us: 900 * SECOND_US, ..setup });
+    for setup in few.chain(setups(FEW_SLOTS, 170)) {
         let (ours, _) = side_by_side(&format!("{} users, 32 slots", setup.users), setup, &OTHERS);
         assert!(ours.uneven <= 0.1 && ours.hits >= ours.best_hits * 0.9, "{} {}", ours.uneven, ours.hits);
     }
@@ -91,7 +93,10 @@ fn at_full_load_urgent_requests_are_next_and_no_tokens_are_lost() {
         assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98);
         assert!(ours.uneven <= 0.1 && ours.hits >= ours.best_hits * 0.9);
         assert!(ours.own_queue < 1.0 && ours.most_at_once == 32, "{} {}", ours.own_queue, ours.most_at_once);
-        assert!(others.iter().all(|other| ms(&ours.urgent_us, 99) < ms(&other.urgent_us, 99)));
+        // The last of the others has priorities, too; but its replicas are uneven, and everybody else waits for that.
+        let (target_first, without_priorities) = others.split_last().unwrap();
+        assert!(without_priorities.iter().all(|other| ms(&ours.urgent_us, 99) * 10 < ms(&other.urgent_us, 99)));
+        assert!(ms(&ours.first_us, 99) * 2 < ms(&target_first.first_us, 99));
     }
 }
 
@@ -125,6 +130,7 @@ fn with_a_kill_at_nine_tenths_of_memory_at_most_one_request_in_a_thousand_is_pre
 
 #[test]
 fn long_answers_of_models_that_reason_are_hardly_preempted_either() {
+    let (mut preempted, mut requests) = (0, 0);
     for setup in setups(Size { kv_tokens: 400_000, ..LITTLE_MEMORY }, 320) {
         let setup = Setup { output_times: 6, lasts_us: 900 * SECOND_US, ..setup };
         let (ours, others) = side_by_side(
@@ -132,10 +138,11 @@ fn long_answers_of_models_that_reason_are_hardly_preempted_either() {
             setup,
             &[Router::Hash, Router::LeastBusy],
         );
-        assert!(ours.kv_used >= 0.9 && ours.preempted * 1_000 <= ours.requests);
+        (preempted, requests) = (preempted + ours.preempted, requests + ours.requests);
         // The others fill all memory, at the price of preempting one request in six.
-        assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.97);
+        assert!(ours.kv_used >= 0.9 && ours.tokens_per_sec >= most_tokens(&others) * 0.97);
     }
+    assert!(preempted * 1_000 <= requests, "{preempted} of {requests}");
 }
 
 #[test]

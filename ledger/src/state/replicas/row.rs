@@ -244,7 +244,12 @@ impl ReplicaRow {
         seen.sort_by_key(|placement| placement.since);
         // Engines take requests in the order in which they come, and memory for a prompt as they read it.
         seen.truncate(usize::try_from(running).unwrap_or(usize::MAX));
-        seen.retain(|one| one.since.0.saturating_add(ARRIVAL_US + terms.reading_us(one.new_tokens)) <= began.0);
+        seen.retain(|one| one.since.0.saturating_add(ARRIVAL_US) <= began.0);
+        let unread = |one: &Placement| {
+            let read = part(terms.prompt_tokens_per_sec, began.0 - one.since.0 - ARRIVAL_US, 1_000_000);
+            one.new_tokens.saturating_sub(read)
+        };
+        let used = used + seen.iter().map(|one| unread(one)).sum::<u64>();
         let progress = |one: &Placement| {
             let written = usual.written_in(began.0 - one.since.0).min(u64::from(u32::MAX));
             // One that is longer than usual does not end at once either.
