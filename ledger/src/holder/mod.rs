@@ -109,6 +109,7 @@ pub enum Decision {
 
 /// How a request's wait ended.
 #[derive(Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all are grants, and each is taken apart at once")]
 pub enum WaitOutcome {
     /// It may go.
     Granted {

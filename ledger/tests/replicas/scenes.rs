@@ -105,7 +105,7 @@ fn one_that_leaves_finishes_what_it_has_and_gets_nothing_more() {
 fn what_a_dead_node_had_is_free_when_its_engine_or_its_next_process_or_the_time_says_so() {
     let full = || {
         let mut group = ready(1, Reading { slots: Some(1), ..TWO_SLOTS });
-        drop(served(&mut group, 0, need(1, 10)));
+        served(&mut group, 0, need(1, 10));
         group.kill_leader(0);
         group.ask(1, 1, 5, need(2, 10));
         assert!(wait(&mut group, 5_000).is_empty());
