@@ -39,16 +39,15 @@ pub(super) async fn guarantee(
     PathName(model): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let pool = label(&admin, &model)?;
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let team = fields.text("team")?.ok_or_else(|| AdminError::invalid("team", "is missing"))?;
-    let percent = fields
-        .whole("percent", 100)?
-        .ok_or_else(|| AdminError::invalid("percent", "is missing: 1 to 100, or 0 to end it"))?;
+    let (team, percent) = (fields.text("team")?, fields.whole("percent", 100)?);
     let now_us = wall_us();
     let from = when::coming(&admin, &mut fields, "from", now_us)?;
     let until = when::coming(&admin, &mut fields, "until", from.unwrap_or(now_us))?;
     fields.done()?;
+    let team = team.ok_or_else(|| AdminError::invalid("team", "is missing"))?;
+    let percent = percent.ok_or_else(|| AdminError::invalid("percent", "is missing: 1 to 100, or 0 to end it"))?;
+    let pool = label(&admin, &model)?;
     admin.needs_upgrade("guarantees")?;
     let (from_quarter, until_quarter) = match (from, until) {
         (None, None) => (0, u64::MAX),
