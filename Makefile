@@ -9,7 +9,7 @@ NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas sim-replicas sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas sim-replicas sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -55,6 +55,9 @@ proto-check: ## fail when they are not what those files give
 
 books: services ## usage of REQUESTS (10000) requests over three nodes, each killed in turn, and a database that restarts
 	BOOKS_REQUESTS=$(or $(REQUESTS),10000) $(CARGO) test --workspace --test it -- books::every --nocapture
+
+batches: services ## a batch of REQUESTS (20000) lines over three nodes, each killed in turn, while people's traffic goes up and down; prints the figures
+	BATCH_LINES=$(or $(REQUESTS),20000) $(CARGO) test --workspace --test it -- batches::nodes::each_line --nocapture
 
 market: ## a marketplace, a seller and a cluster of buyers on loopback: ANSWERS (1000) are bought while each process is killed; prints the books
 	MARKET_ANSWERS=$(or $(ANSWERS),1000) $(CARGO) test --workspace --test it --test program -- market::the_books --nocapture

@@ -21,20 +21,35 @@ pub(crate) async fn caller(
     group: RouteGroup,
     client: Option<IpAddr>,
 ) -> Result<Arc<Caller>, Error> {
+    let caller = of_key(identity, headers, uri, client).await?;
+    if !caller.scopes.allows(group) {
+        return Err(Error::RouteNotAllowed { group: group.as_str() });
+    }
+    payer(identity, caller, headers).await
+}
+
+/// The caller that the key alone makes.
+pub(crate) async fn of_key(
+    identity: &Identity,
+    headers: &HeaderMap,
+    uri: &Uri,
+    client: Option<IpAddr>,
+) -> Result<Arc<Caller>, Error> {
     let presented = presented(headers).or_else(|| in_query(uri)).ok_or(Error::NoKey)?;
     let lookup = match identity.lookup_cached(presented) {
         Some(lookup) => lookup,
         None => identity.lookup(presented).await,
     };
-    let caller = match lookup {
-        Ok(caller) => caller,
-        Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => return Err(Error::BadKey),
-        Err(LookupError::Token(why)) => return Err(Error::BadToken { why }),
-        Err(LookupError::StoresDown) => identity.unchecked(presented, client).ok_or(Error::KeysUnavailable)?,
-    };
-    if !caller.scopes.allows(group) {
-        return Err(Error::RouteNotAllowed { group: group.as_str() });
+    match lookup {
+        Ok(caller) => Ok(caller),
+        Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),
+        Err(LookupError::Token(why)) => Err(Error::BadToken { why }),
+        Err(LookupError::StoresDown) => identity.unchecked(presented, client).ok_or(Error::KeysUnavailable),
     }
+}
+
+/// The caller as the person or in the team that headers name.
+pub(crate) async fn payer(identity: &Identity, caller: Arc<Caller>, headers: &HeaderMap) -> Result<Arc<Caller>, Error> {
     let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     if let Some(name) = caller.people_by().filter(|by| *by != IN_BODY).and_then(text) {
         return Ok(Box::pin(identity.as_person(&caller, &name)).await?);

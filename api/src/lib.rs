@@ -1,6 +1,7 @@
 //! The gateway: HTTP in, admission, upstream calls, settlement.
 
 pub mod alerts;
+pub mod batches;
 pub mod clusters;
 mod counted_spend;
 mod counting;

@@ -38,6 +38,7 @@ use dialects::kinds::Attached;
 use engine::admission::{Admitted, Session};
 use engine::app::App;
 use engine::attempts::{Attempts, ChosenTarget, FinalFailure};
+use engine::batch_line::BatchLine;
 use engine::body::Upload;
 use engine::error::Error;
 use engine::request_context::RequestContext;
@@ -93,6 +94,8 @@ struct ReadRequest {
     line: Option<Arc<Line>>,
     /// What the answer cache does for it.
     cache: Option<Box<CacheStep>>,
+    /// The line of a batch that it is.
+    batch: Option<Arc<dyn BatchLine>>,
 }
 
 /// What a request has beside its text.
@@ -104,6 +107,11 @@ impl ReadRequest {
     /// Whether its answer is in the cache.
     fn is_cached(&self) -> bool {
         matches!(self.cache.as_deref(), Some(CacheStep::Hit { .. }))
+    }
+
+    /// Whether a provider's batch service is to answer it.
+    fn is_for_service(&self) -> bool {
+        self.batch.as_ref().is_some_and(|line| line.service().is_some())
     }
 
     fn source(&self) -> Source<'_> {

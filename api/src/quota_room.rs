@@ -28,6 +28,8 @@ pub(crate) struct Asker<'a> {
     pub(crate) tenants: &'a [TenantLimits],
     /// The name of its session, and the limits of that one.
     pub(crate) session: Option<(&'a Arc<str>, &'a [TenantLimits])>,
+    /// It would rather wait for more money than have its answer cut short, as a line of a batch does.
+    pub(crate) can_wait: bool,
 }
 
 impl Asker<'_> {
@@ -71,7 +73,8 @@ pub(crate) async fn make_room(
             if is_session && room.is_stopped {
                 return Err(ended(session(app, asker, scope), "was stopped", ""));
             }
-            let needed = fit.needs(kind, fit.beside_thoughts(least));
+            let needed =
+                fit.needs(kind, if asker.can_wait { fit.output_while_held() } else { fit.beside_thoughts(least) });
             if needed > room.unused {
                 app.admission.note_exhausted(scope, kind);
                 return Err(match is_session {

@@ -220,7 +220,7 @@ async fn unknown(State(app): Shared, request: Request) -> Response<Body> {
     reply::finish(&app, &context, Err(Error::UnknownRoute { method, path }))
 }
 
-async fn wrong_method(State(app): Shared, method: Method, request: Request) -> Response<Body> {
+pub(crate) async fn wrong_method(State(app): Shared, method: Method, request: Request) -> Response<Body> {
     if let Some(response) = origins::preflight(&request) {
         return response;
     }

@@ -3,10 +3,11 @@
 //! at the last moment (rule g of the ledger).
 
 use crate::counted_spend;
-use dialects::chat::{AnswerSummary, Basis, HostedCalls, Units, Usage};
+use dialects::chat::{AnswerSummary, Basis, BilledAs, HostedCalls, Units, Usage};
 use dialects::kinds::{Kind, Measure, Told};
 use engine::admission::Admitted;
 use engine::app::App;
+use engine::batch_line::{BatchLine, Booking};
 use engine::circuits::{Circuits, Probe};
 use engine::error::Error;
 use engine::gate::{Gate, Passed};
@@ -113,6 +114,15 @@ pub(crate) struct CallTerms {
     pub(crate) deal: Option<Deal>,
     /// What admission decided; it is written down with its end.
     pub(crate) decision: Option<Box<Decision>>,
+    /// The line of a batch that it is.
+    pub(crate) batch: Option<Arc<dyn BatchLine>>,
+}
+
+impl CallTerms {
+    /// Whether a provider's batch service has answered it, which says nothing of how its target answers calls.
+    fn is_of_service(&self) -> bool {
+        self.batch.as_ref().is_some_and(|line| line.service().is_some())
+    }
 }
 
 /// What an answer used, and what its vendor takes for writing a cache, once that is known.
@@ -156,7 +166,10 @@ impl Call {
     ) -> Self {
         app.metrics.in_flight.inc();
         app.running.begin(&open.intent().pool, open.intent().key_id);
-        target.pace.begin(admitted.spend.tokens);
+        let is_call = !terms.is_of_service();
+        if is_call {
+            target.pace.begin(admitted.spend.tokens);
+        }
         // Rates may hold less of a prompt than it has.
         let reserved = admitted.spend.tokens.max(terms.prompt_tokens.saturating_add(admitted.spend.output_tokens));
         let wait = admitted.wait;
@@ -167,7 +180,7 @@ impl Call {
             reserved,
             wait,
             gate,
-            pending: Some(target.responsiveness.begin(terms.streamed, Instant::now())),
+            pending: is_call.then(|| target.responsiveness.begin(terms.streamed, Instant::now())),
             terms,
             open: Some(open),
             metrics: app.metrics.clone(),
@@ -302,7 +315,7 @@ impl Call {
         let (admitted, passed, target) = {
             let mut hold = self.gate.lock();
             let probe = hold.probe.take();
-            if let Some(end) = call_end(hold.passed, ending, &hold.target) {
+            if let Some(end) = call_end(hold.passed, ending, &hold.target).filter(|_| !self.terms.is_of_service()) {
                 if end == CallEnd::Ok {
                     hold.target.forbidden.clear();
                 }
@@ -354,7 +367,8 @@ impl Call {
                 (Status::Cut, 0, Usage::at_most(terms.prompt_tokens, self.reserved), self.reserved)
             }
         };
-        let usage = Usage { in_region: usage.in_region || terms.in_region && usage.total() > 0, ..usage };
+        let billed_as = if terms.is_of_service() { BilledAs::Batch } else { usage.billed_as };
+        let usage = Usage { in_region: usage.in_region || terms.in_region && usage.total() > 0, billed_as, ..usage };
         let is_known = usage.basis != Basis::Implausible && !matches!(ending, Ending::Unknown { .. });
         let is_answer = is_known && matches!(ending, Ending::Answered { http_status: 200..=299, .. });
         let mut used = Spend { tokens: charged, ..terms.price.charge(usage, terms.cache_write_percent) };
@@ -387,6 +401,10 @@ impl Call {
                 store::usage::Billed::of(&usage, terms.cache_write_percent, terms.deal.is_some()).of_kind(terms.kind)
             }),
         };
+        if let Some(line) = &terms.batch {
+            let (price, cache_write_percent, took_us) = (&terms.price, terms.cache_write_percent, settled.latency_us);
+            line.booked(&Booking { usage, cost_nano_usd: used.cost_nano_usd, price, cache_write_percent, took_us });
+        }
         let is_dealt = is_known && (200..300).contains(&http_status) && usage.total() > 0;
         if let Some(deal) = terms.deal.as_ref().filter(|_| is_dealt) {
             deal.end(usage.prompt, usage.completion, status == Status::Cut);

@@ -3,6 +3,7 @@
 
 mod admin;
 mod audit_words;
+mod batches;
 mod cache;
 mod call;
 mod changes;
@@ -144,6 +145,7 @@ pub(crate) async fn page(view: &View) -> Result<Page, Refused> {
         ["money"] => Ok(money::page(view).await),
         ["requests"] => Ok(requests::page(view).await),
         ["requests", "advice"] => Ok(preview::advice(view).await),
+        ["requests", "batches"] => Ok(batches::page(view).await),
         ["requests", "damage"] => Ok(damage::page(view).await),
         ["requests", id] => Ok(requests::one(view, id).await),
         ["firewall"] => Ok(firewall::page(view).await),

@@ -41,7 +41,7 @@ pub(crate) async fn page(view: &View) -> Page {
             }
             button { "Find" }
         }
-        p { a href="/console/requests/advice" { "Advice on limits" } " · " a href="/console/requests/damage" { "Damage after a loop or a wrong limit" } }
+        p { a href="/console/requests/batches" { "Batches" } " · " a href="/console/requests/advice" { "Advice on limits" } " · " a href="/console/requests/damage" { "Damage after a loop or a wrong limit" } }
     };
     // Earlier pages stay as they are.
     Page::new("Requests", live).below(search).every(if view.asked("after").is_some() { 0 } else { 3 })

@@ -1,6 +1,7 @@
 //! The way to the ledger: asks for capacity, waits for it, gives it back. It decides nothing itself: it locks the
 //! lease holder, waits, and wakes.
 
+mod batches;
 mod left;
 mod met;
 mod pair;
@@ -104,6 +105,11 @@ impl Admitted {
             of_target.sent = self.sent;
         }
         self.sent
+    }
+
+    /// Counts as sent: its request was answered without a call of this node.
+    pub(crate) fn note_answered(&mut self) {
+        self.sent = true;
     }
 
     fn is_in_time(&self) -> bool {

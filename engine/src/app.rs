@@ -148,6 +148,8 @@ pub struct App {
     notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
     /// Takes up models that the group has and this node does not.
     late_models: OnceLock<AskForModels>,
+    /// Answers other nodes about files and batches; set once, at start.
+    pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
     /// When this process began.
     pub began: Instant,
     draining: AtomicBool,
@@ -204,6 +206,7 @@ impl App {
             findings: KnownFindings::default(),
             notices: RwLock::default(),
             late_models: OnceLock::new(),
+            batch_peer: OnceLock::new(),
             began: Instant::now(),
             draining: AtomicBool::new(false),
         }))

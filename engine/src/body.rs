@@ -8,7 +8,7 @@ mod upload;
 
 pub use rest::WatchedBody;
 pub use room::{ArrivingMemory, BodyMemory};
-pub use upload::{Upload, collect_any};
+pub use upload::{Upload, broken_form, collect_any, large};
 
 use crate::error::Error;
 use crate::request_context::RequestContext;

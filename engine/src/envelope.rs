@@ -168,7 +168,9 @@ fn shape(error: &Error) -> Shape {
         // OpenAI's, at which Codex connects anew. Source: `codex-api/src/endpoint/responses_websocket.rs`.
         Error::SocketEnds => (StatusCode::BAD_REQUEST, invalid, Some("websocket_connection_limit_reached")),
         Error::UnknownPrevious { .. } => (StatusCode::BAD_REQUEST, invalid, Some("previous_response_not_found")),
-        Error::UnknownResponse { .. } => (StatusCode::NOT_FOUND, invalid, Some("not_found")),
+        Error::UnknownResponse { .. } | Error::UnknownObject { .. } => {
+            (StatusCode::NOT_FOUND, invalid, Some("not_found"))
+        }
         Error::Rule { code, .. } => (StatusCode::BAD_REQUEST, invalid, Some(*code)),
         Error::UnknownRoute { .. } => (StatusCode::NOT_FOUND, invalid, Some("unknown_url")),
         Error::MethodNotAllowed { .. } => (StatusCode::METHOD_NOT_ALLOWED, invalid, Some("method_not_supported")),
@@ -190,6 +192,7 @@ fn shape(error: &Error) -> Shape {
         Error::KeysUnavailable
         | Error::KeysUndecided
         | Error::ResponsesUnavailable
+        | Error::BatchesUnavailable { .. }
         | Error::RulesUnavailable
         | Error::JournalUnavailable
         | Error::UploadUnwritten

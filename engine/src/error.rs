@@ -121,6 +121,20 @@ pub enum Error {
         /// The id that was named.
         id: String,
     },
+    /// The caller has no such file or batch.
+    #[error("no {what} with id '{}' was found", short(id))]
+    UnknownObject {
+        /// What was looked for.
+        what: &'static str,
+        /// The id that was named.
+        id: String,
+    },
+    /// Files and batches cannot be reached.
+    #[error("files and batches cannot be reached at the moment: {why}")]
+    BatchesUnavailable {
+        /// Which part fails.
+        why: &'static str,
+    },
     /// Another request had the same idempotency key.
     #[error("this Idempotency-Key was used for another request")]
     KeyReused,
@@ -298,6 +312,7 @@ impl Error {
             Self::KeysUnavailable
             | Self::KeysUndecided
             | Self::ResponsesUnavailable
+            | Self::BatchesUnavailable { .. }
             | Self::JournalUnavailable
             | Self::UploadUnwritten
             | Self::NoRoom

@@ -56,6 +56,13 @@ impl Gate {
         hold.passed == Passed::Yes
     }
 
+    /// Lets a request through that a provider's batch service has answered: whatever holds for calls by now, it has to be booked.
+    pub fn pass_answered(&self) {
+        let mut hold = self.lock();
+        hold.admitted.iter_mut().for_each(Admitted::note_answered);
+        hold.passed = Passed::Yes;
+    }
+
     pub fn lock(&self) -> MutexGuard<'_, Hold> {
         // What is held stays right when a thread panics beside it.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

@@ -6,6 +6,7 @@ pub mod admission;
 pub mod answer_store;
 pub mod app;
 pub mod attempts;
+pub mod batch_line;
 pub mod board;
 pub mod body;
 pub mod caches;

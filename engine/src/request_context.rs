@@ -1,5 +1,6 @@
 //! What is known of a request, gathered as it goes through the pipeline, so that a refusal says as much as an answer.
 
+use crate::batch_line::BatchLine;
 use crate::marketplace::Deal;
 use crate::screening::Findings;
 use crate::traces::RequestTrace;
@@ -86,6 +87,8 @@ pub struct RequestContext {
     pub deal: Option<Deal>,
     /// An upstream is called for a stream, whose client may get a head and pings before the answer.
     pub called: CalledFlag,
+    /// The line of a batch that it is.
+    pub batch: Option<Arc<dyn BatchLine>>,
 }
 
 impl RequestContext {
@@ -123,6 +126,7 @@ impl RequestContext {
             trace: None,
             deal: None,
             called: CalledFlag::default(),
+            batch: None,
         }
     }
 

@@ -37,6 +37,21 @@ pub struct NamedSession {
 }
 
 impl NamedSession {
+    /// What the request that makes a batch says: the session that it comes from, and the most money and tokens of the batch.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn of_batch(headers: &HeaderMap) -> Result<(Option<Arc<str>>, [Option<u64>; 2]), Error> {
+        const LIMITS: [&str; 2] = ["x-tokligence-session-budget-usd", "x-tokligence-session-tokens"];
+        let (mut of_parent, mut own) = (headers.clone(), HeaderMap::new());
+        own.insert("x-tokligence-session", http::HeaderValue::from_static("batch"));
+        for name in LIMITS {
+            own.extend(of_parent.remove(name).map(|value| (http::HeaderName::from_static(name), value)));
+        }
+        let own = Self::read(&own, || None)?;
+        Ok((Self::read(&of_parent, || None)?.name, [own.cost_nano_usd, own.tokens]))
+    }
+
     /// Reads the headers, and where they say nothing what the body says of its user.
     ///
     /// # Errors

@@ -1,6 +1,8 @@
 //! Calls upstreams: one HTTP client for all of them, and the loopback that needs none. Sends what it is given; what is
 //! in it was decided before.
 
+mod batch_service;
+mod bucket;
 mod direct;
 mod event_stream;
 mod gated;
@@ -15,6 +17,7 @@ mod socket;
 mod to_cloud;
 mod trial;
 
+pub use bucket::Bucket;
 pub use gated::{Files, Payload};
 pub use headers::{HeldBack, for_target, id_at_provider, kept, passed_back};
 pub use model_trial::ModelTrial;

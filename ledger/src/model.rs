@@ -48,6 +48,11 @@ pub struct PoolId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Priority(pub u8);
 
+impl Priority {
+    /// That of lines of batches: behind every level, in every discipline, however long they wait (`policy/gaps.rs`).
+    pub const GAPS: Self = Self(u8::MAX);
+}
+
 /// What kind of tenant a scope is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ScopeKind {

@@ -8,6 +8,7 @@ use crate::daemon::DataDir;
 use anyhow::Context;
 use api::Drained;
 use api::alerts;
+use batches::Batches;
 use console::Door;
 use engine::admission::{Admission, Options};
 use engine::doubles::Doubles;
@@ -42,6 +43,7 @@ const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
 pub(crate) struct Node {
     app: Arc<App>,
     admin: Admin,
+    batches: Batches,
     /// Who is let into the console.
     door: Door,
     group: Group<Replica>,
@@ -62,6 +64,8 @@ pub(crate) struct Serving {
     stop_shipping: CancellationToken,
     server: JoinHandle<Drained>,
     shipper: JoinHandle<()>,
+    /// The lines of batches, and until when after a stop they may run.
+    lines: (JoinHandle<()>, Duration),
     identity: Identity,
     group: Group<Replica>,
     data: DataDir,
@@ -157,6 +161,7 @@ impl Node {
         tokio::spawn(app.clone().renew_tokens());
         tokio::spawn(engine::replica_watch::run(app.clone(), capacity.leader().clone()));
         app.caches.read().await;
+        let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = revealed("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);
         let admin = Admin::start(key, &api, app.clone(), capacity, prices, data.path()).await;
@@ -164,6 +169,7 @@ impl Node {
         Ok(Self {
             app,
             admin,
+            batches,
             door: Door::new(&admin_key),
             group,
             identity,
@@ -197,7 +203,8 @@ impl Node {
     /// # Errors
     /// When the node cannot serve.
     pub(crate) fn serve(self, cores: Cores) -> anyhow::Result<Serving> {
-        let Self { app, admin, door, group, identity, journal, listener, http, kept, responses_hours, data } = self;
+        let Self { app, admin, batches, door, group, identity, journal, listener, http, kept, responses_hours, data } =
+            self;
         let address = listener.local_addr().context("the listener has no address")?;
         let (stop_accepting, stop_shipping) = (CancellationToken::new(), CancellationToken::new());
         let rows = Shipper::new(journal, identity.database().clone()).run(stop_shipping.clone());
@@ -208,11 +215,12 @@ impl Node {
         tokio::spawn(keep_decisions(identity.database().clone(), kept.1, stop_shipping.clone()));
         let database = identity.database().clone();
         tokio::spawn(store::conversations::keep_responses_for(database, responses_hours, stop_shipping.clone()));
+        let lines = (tokio::spawn(batches.run(stop_accepting.clone())), Duration::from_millis(http.drain_timeout_ms));
         let of_traces = app.clone();
         let server = async move {
             let operators = operator::router(admin);
             let pages = console::router::<Arrival>(operators.clone(), door);
-            let router = api::router(app.clone()).merge(operators).merge(pages);
+            let router = api::router(app.clone()).merge(batches.router()).merge(operators).merge(pages);
             api::serve(app, router, &http, listener, stopped, cores).await
         };
         Ok(Serving {
@@ -222,6 +230,7 @@ impl Node {
             stop_shipping,
             server: tokio::spawn(server),
             shipper: tokio::spawn(shipper),
+            lines,
             identity,
             group,
             data,
@@ -259,7 +268,11 @@ impl Serving {
     pub(crate) async fn drain(mut self) {
         self.hand_over().await;
         self.stop_accepting.cancel();
-        match (&mut self.server).await {
+        let (served, lines) = tokio::join!(&mut self.server, tokio::time::timeout(self.lines.1, &mut self.lines.0));
+        if lines.is_err() {
+            tracing::warn!("some lines of batches took longer than drain_timeout_ms; other nodes send them again");
+        }
+        match served {
             Ok(Drained::Whole) => {}
             Ok(Drained::Cut) => tracing::warn!("some requests were broken off: they took longer than drain_timeout_ms"),
             Err(error) => tracing::error!(%error, "the listener failed"),

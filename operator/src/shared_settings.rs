@@ -99,6 +99,12 @@ impl raft::Settings for SharedSettings {
                 Ok(SettingsMessage::default())
             });
         }
+        if peers::asked(&message, engine::batch_line::ASKED).is_some() {
+            return match self.app.batch_peer.get() {
+                Some(files) => files.take_up(message),
+                None => Box::pin(async { Err("this node is starting".to_owned()) }),
+            };
+        }
         if let Some(name) = peers::asked(&message, FINDINGS).map(str::to_owned) {
             return Box::pin(async move { Ok(peers::answer(&name, &found_here(&self.app).await)) });
         }

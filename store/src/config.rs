@@ -7,6 +7,7 @@ mod added_models;
 mod address;
 mod advice;
 mod aws_profile;
+mod batches;
 mod cached_input;
 mod check;
 mod cloud;
@@ -32,6 +33,7 @@ pub use crate::prices::{Price, Rate};
 pub use added_models::{AddedAlias, AddedModel, AddedModels, Origin};
 pub use aws_profile::AwsProfile;
 pub use base::Problem;
+pub use batches::Batches;
 pub use cached_input::CachedInput;
 pub use cloud::Auth;
 pub use cloud_variables::{CloudVariables, TokenService};
@@ -83,6 +85,8 @@ pub struct Config {
     pub responses: Responses,
     /// Answers that are kept for retries.
     pub idempotency: Idempotency,
+    /// Batches and their files.
+    pub batches: Batches,
     /// Tool calls that repeat.
     pub tool_loops: ToolLoops,
     /// Where traces of requests go.

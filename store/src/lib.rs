@@ -1,5 +1,6 @@
 //! What a node knows and keeps: its configuration, keys and their limits, prices, what was used, and the database behind them.
 
+pub mod batches;
 pub mod cache_terms;
 pub mod calendar;
 pub mod config;

@@ -13,6 +13,7 @@ fn no_circle_among_the_modules_of_a_crate() {
         ("store/src/", "identity", "db"),
         ("operator/src/", "admin", "capacity"),
         ("console/src/", "call", "question"),
+        ("batches/src/", "worker", "line"),
     ] {
         let uses = uses_of(folder);
         assert!(uses[module].contains(used), "what modules use was not read");

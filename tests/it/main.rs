@@ -7,6 +7,7 @@ mod alerts;
 mod answer_cache;
 mod as_they_are;
 mod backups;
+mod batches;
 mod bills;
 mod books;
 mod browser;

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// Which of our crates each crate may build on.
-const LAYERS: [(&str, &[&str]); 19] = [
+const LAYERS: [(&str, &[&str]); 20] = [
     ("base", &[]),
     ("ledger", &[]),
     ("tokenizer", &[]),
@@ -23,9 +23,10 @@ const LAYERS: [(&str, &[&str]); 19] = [
     ("replay", &["ledger", "store"]),
     ("engine", &["base", "dialects", "firewall", "ledger", "net", "raft", "store", "trade"]),
     ("api", &["base", "dialects", "engine", "firewall", "ledger", "net", "proto", "raft", "store"]),
+    ("batches", &["api", "base", "dialects", "engine", "ledger", "raft", "store"]),
     ("operator", &["base", "engine", "firewall", "ledger", "raft", "replay", "store"]),
     ("console", &["base", "store"]),
-    ("node", &["api", "base", "console", "engine", "net", "operator", "raft", "store"]),
+    ("node", &["api", "base", "batches", "console", "engine", "net", "operator", "raft", "store"]),
     ("marketplace", &["base", "net", "store", "trade"]),
     ("tests/support", &[]),
     ("jepsen", &[]),
@@ -33,9 +34,9 @@ const LAYERS: [(&str, &[&str]); 19] = [
 
 /// Which of our crates may use what comes from outside; anything else is free.
 const OUTSIDE: [(&str, &[&str]); 12] = [
-    ("axum", &["api", "console", "engine", "marketplace", "operator", "tests/support"]),
+    ("axum", &["api", "batches", "console", "engine", "marketplace", "operator", "tests/support"]),
     ("reqwest", &["api", "engine", "net", "node", "operator", "store", "tests/support", "jepsen"]),
-    ("sqlx", &["api", "engine", "marketplace", "operator", "store"]),
+    ("sqlx", &["api", "batches", "engine", "marketplace", "operator", "store"]),
     ("redis", &["store"]),
     ("openraft", &["raft"]),
     ("sled", &["raft"]),

@@ -3,7 +3,7 @@
 use super::decided::{self, Asking};
 use super::{Denied, ReadyRequest, RoutedRequest, market, replicas};
 use crate::quota_room::{self, Asker};
-use engine::admission::{Admitted, Ask, Path, Refusal};
+use engine::admission::{Admission, Admitted, Ask, Path, Refusal};
 use engine::app::App;
 use engine::attempts::{Needs, Targets};
 use engine::off_reactor::is_large;
@@ -22,7 +22,8 @@ pub(super) async fn admit(
     let began_us = base::clock::boot_us();
     let asking = Asking::begin(app, &routed.read, context, began_us);
     let admitted = loop {
-        let asked = match app.marketplace.is_selling() && routed.read.caller.pass.is_none() {
+        let sells = app.marketplace.is_selling() && routed.read.caller.pass.is_none() && routed.read.batch.is_none();
+        let asked = match sells {
             true => Box::pin(market::ask_with_room(app, &mut routed)).await,
             false if routed.read.attempts.replicas.need.is_some() => {
                 Box::pin(replicas::ask_with_pings(app, &mut routed, &context.called)).await
@@ -73,7 +74,10 @@ pub(super) async fn admit(
     context.capped_by = read.fit.capped_by;
     (context.quota_remaining, context.budget_remaining) =
         read.fit.left(admitted.quota_remaining, admitted.budget_remaining);
-    app.metrics.admitted(admitted.path, read.priority.0, Duration::from_micros(context.here_us()));
+    // Lines of batches are meant to wait.
+    if read.batch.is_none() {
+        app.metrics.admitted(admitted.path, read.priority.0, Duration::from_micros(context.here_us()));
+    }
     Ok(ReadyRequest { routed, admitted })
 }
 
@@ -84,7 +88,7 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
     let before = read.fit.cap;
     let session = read.session.as_ref().map(|session| (&session.name, &*session.tenants));
     let tenants = read.fit.tenants.clone();
-    let asker = Asker { tenants: &tenants, session };
+    let asker = Asker { tenants: &tenants, session, can_wait: read.batch.is_some() };
     quota_room::make_room(app, asker, &mut read.fit, refusal, until).await?;
     if is_large(&read.body) && read.fit.cap != before {
         // An error here comes up again when the request is sent.
@@ -117,6 +121,9 @@ pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Admitte
     };
     let max_wait = wait_until.saturating_duration_since(now);
     let ask = Ask { pool: read.fit.found.pool.label.clone(), max_wait, request };
+    if read.is_for_service() {
+        return Box::pin(app.admission.admit(Ask { pool: Admission::service_pool(&ask.pool), ..ask })).await;
+    }
     match routed.chosen.own_pool(&app.admission) {
         None => app.admission.admit(ask).await,
         Some(_) => {

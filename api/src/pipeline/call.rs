@@ -6,6 +6,7 @@ use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided
 use crate::outgoing::Outgoing;
 use crate::relay::{self, CacheStep, Line, OnLine, Terms};
 use crate::settlement::{Call, Ending};
+use bytes::Bytes;
 use dialects::chat::Usage;
 use dialects::kinds;
 use dialects::{Pieces, UpstreamBody};
@@ -20,8 +21,8 @@ use engine::metrics::RequestEnd;
 use engine::request_context::RequestContext;
 use engine::traces::TRACEPARENT;
 use engine::upstream::{self, Answer, Payload};
-use http::HeaderMap;
 use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Response};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -40,8 +41,12 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         return Ok(Turn::Again(read));
     }
     let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(Turn::Again(read)) };
+    let given = match &read.batch {
+        Some(line) => line.before_call(&outgoing.path, &outgoing.written.body).await?.map(Box::new),
+        None => None,
+    };
     let Sent { mut call, mut terms, outcome } =
-        send(app, &mut read, &chosen, (admitted, probe), outgoing, context).await?;
+        send(app, &mut read, &chosen, (admitted, probe), (outgoing, given), context).await?;
     read.attempts.calls = read.attempts.calls.saturating_add(1);
     let facts = facts(&read, &chosen, &call, &outcome);
     let verdict = verdict(&facts);
@@ -137,6 +142,7 @@ async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Op
         return None;
     }
     let prepared = match read.ahead.outgoing(read.source(), &chosen.target).await {
+        Ok(outgoing) if read.is_for_service() => Ok((outgoing, None)),
         Ok(outgoing) => {
             let passed = read.attempts.pass(chosen, &app.routing_policy.circuits, request_max).await;
             passed.map(|probe| (outgoing, probe))
@@ -147,7 +153,7 @@ async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Op
 }
 
 /// Sends a request that has capacity, and waits for the head of its answer; of a stream that another target could serve, also for its
-/// first words.
+/// first words. One that a provider's batch service has `given` its answer is booked alone.
 ///
 /// # Errors
 /// [`Error::JournalUnavailable`]: what is not written down is not sent.
@@ -156,7 +162,7 @@ async fn send(
     read: &mut ReadRequest,
     chosen: &ChosenTarget,
     (admitted, probe): (Admitted, Option<Probe>),
-    outgoing: Outgoing,
+    (outgoing, given): (Outgoing, Option<Box<Response<Bytes>>>),
     context: &mut RequestContext,
 ) -> Result<Sent, Error> {
     let Outgoing { wire, path, written, cache_write_percent } = outgoing;
@@ -186,7 +192,7 @@ async fn send(
     let mut terms = terms(read, (wire, turned), context, deadline);
     terms.lasts = pool.streams_last.then(|| app.board.clone());
     let mut call_terms = call_terms(app, read, chosen, cache_write_percent, context);
-    call_terms.decision = context.decision.take().map(|mut decision| {
+    call_terms.decision = context.decision.take().filter(|_| given.is_none()).map(|mut decision| {
         (decision.head.terms.target, decision.head.terms.price) =
             (Some(target.name.clone()), decided::price(&call_terms.price));
         decision
@@ -204,8 +210,12 @@ async fn send(
     }
     let began_us = base::clock::boot_us();
     let begins_by = begins_by(app, read, chosen, &call, terms.deadline);
-    let is_here = read.is_cached() || read.line.is_some();
+    let is_here = read.is_cached() || read.line.is_some() || given.is_some();
     let mut outcome = match (is_here, read.asked.kind) {
+        _ if given.is_some() => {
+            call.gate().pass_answered();
+            Ok(given.unwrap_or_default().map(Into::into))
+        }
         // The answer is at hand, or is asked for by whoever holds the socket.
         (true, _) => call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable),
         (false, None) => {

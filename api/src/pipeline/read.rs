@@ -16,6 +16,7 @@ use engine::routing::ResolvedModel;
 use engine::session_names::NamedSession;
 use engine::{body, priority, upstream};
 use http::{HeaderMap, HeaderName};
+use ledger::model::Priority;
 use std::sync::Arc;
 use store::identity::{Caller, read_tag};
 
@@ -57,7 +58,11 @@ pub(super) async fn read(
     request_rules::check(app, &asked, &body, context).await?;
     let head = &asked.head;
     let by_time = app.timed_priorities.of(&caller).filter(|_| caller.pass.is_none());
-    let priority = priority::choose(&caller, by_time, &headers, head.service, app.priorities)?;
+    let batch = context.batch.clone();
+    let priority = match batch {
+        None => priority::choose(&caller, by_time, &headers, head.service, app.priorities)?,
+        Some(_) => Priority::GAPS,
+    };
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
     let model = line.as_ref().map_or(head.model.as_str(), |line| &line.asked);
     let found = match find(app, &caller, model) {
@@ -88,17 +93,22 @@ pub(super) async fn read(
     if let Some(line) = &line {
         attempts = Attempts::only(line.target.clone());
     }
+    let service = batch.as_ref().and_then(|line| line.service());
+    if let Some(target) = service {
+        attempts = Attempts::only(target.clone());
+    }
     attempts.streamed = head.stream;
     if asked.kind.is_none() && (found.pool.targets.len() > 1 || found.pool.accounts.is_some()) {
         let asked = asked.clone();
         attempts.conversation = off_reactor(&body, move |body| Conversation::of(&asked, body)).await?;
     }
-    let session = match caller.session {
-        Some(terms) => {
+    let session = match (&batch, caller.session) {
+        (Some(line), _) => line.session().map(Box::new),
+        (None, Some(terms)) => {
             let named = NamedSession::read(&headers, || asked.user_id(&body))?;
             Box::pin(app.admission.session(caller.key_id, terms, &named)).await?.map(Box::new)
         }
-        None => None,
+        (None, None) => None,
     };
     let of = (&*caller, session.as_deref());
     let attached = attached(upload.as_deref(), line.as_deref());
@@ -127,8 +137,9 @@ pub(super) async fn read(
         upload,
         line,
         cache: None,
+        batch,
     });
-    if let Some(said) = said {
+    if let Some(said) = said.filter(|_| !read.is_for_service()) {
         Box::pin(cache::look(app, &mut read, (&headers, &said), context)).await;
     }
     Ok(read)

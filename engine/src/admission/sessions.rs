@@ -184,7 +184,7 @@ async fn begin(
 }
 
 /// The part of a session's scope that its name makes. The first bit keeps it apart from those of days.
-fn hash(name: &str) -> [u8; 8] {
+pub(super) fn hash(name: &str) -> [u8; 8] {
     let digest = Sha256::digest(name.as_bytes());
     let mut hash = [0; 8];
     hash.copy_from_slice(&digest[..8]);

@@ -113,17 +113,17 @@ async fn read(
     boundary: String,
 ) -> Result<(Bytes, Upload), Error> {
     let unparsed = Arc::new(AtomicUsize::new(0));
-    let mut form = Multipart::new(chunks(limits, body, unparsed.clone()), boundary);
+    let mut form = Multipart::new(chunks(limits, limits.upload_bytes_max, body, unparsed.clone()), boundary);
     let mut spool = Spool::begin(limits, key).await?;
     let (mut members, mut room) = (Vec::new(), FIELDS_BYTES_MAX);
-    while let Some(mut field) = form.next_field().await.map_err(broken)? {
+    while let Some(mut field) = form.next_field().await.map_err(broken_form)? {
         let (name, is_file) = (field.name().unwrap_or_default().to_owned(), field.file_name().is_some());
         room = room.checked_sub(name.len()).filter(|_| members.len() < PARTS_MAX).ok_or_else(too_many_fields)?;
         let mut text = Vec::new();
         if is_file {
             spool.begin_file(&field);
         }
-        while let Some(chunk) = field.chunk().await.map_err(broken)? {
+        while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
             unparsed.store(0, Ordering::Relaxed);
             if is_file {
                 spool.add(&chunk).await?;
@@ -142,13 +142,32 @@ async fn read(
     Ok((fields, spool.end(kind.unit == Unit::Second).await?))
 }
 
+/// A body of up to `limit` bytes as it comes, for a reader that keeps little of it. That one sets `unparsed` to 0 whenever it has got on.
+///
+/// # Errors
+/// [`Error::BodyTooLarge`] where its head says so, [`Error::Invalid`] for a packed one.
+pub fn large(
+    limits: &BodyLimits,
+    limit: usize,
+    (headers, body): (&HeaderMap, Body),
+    unparsed: Arc<AtomicUsize>,
+) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
+    refuse_packed(headers)?;
+    let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    if stated.is_some_and(|length| length > limit) {
+        return Err(Error::BodyTooLarge { limit });
+    }
+    Ok(chunks(limits, limit, body, unparsed))
+}
+
 /// The body as it comes, within the bounds of size and time.
 fn chunks(
     limits: &BodyLimits,
+    limit: usize,
     body: Body,
     unparsed: Arc<AtomicUsize>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
-    let (began, limit, time_max) = (Instant::now(), limits.upload_bytes_max, limits.time_max);
+    let (began, time_max) = (Instant::now(), limits.time_max);
     futures_util::stream::try_unfold((body, 0, unparsed), move |(mut body, came, unparsed)| async move {
         // The parser takes all that is there before it gives anything.
         tokio::task::yield_now().await;
@@ -166,7 +185,8 @@ fn chunks(
     })
 }
 
-fn broken(cause: multer::Error) -> Error {
+/// Why a form cannot be read.
+pub fn broken_form(cause: multer::Error) -> Error {
     match cause {
         multer::Error::StreamReadFailed(cause) => cause.downcast::<Error>().map_or(Error::BodyBroken, |own| *own),
         _ => no_form(),

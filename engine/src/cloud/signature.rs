@@ -9,9 +9,9 @@ use reqwest::Url;
 use ring::{digest, hmac};
 
 /// What is signed of a request's headers beside its host, in their order: nothing that a proxy may change.
-const HEADERS: [&str; 4] = ["content-type", "host", "x-amz-date", "x-amz-security-token"];
+const HEADERS: [&str; 5] = ["content-type", "host", "x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
 
-/// What a signature says of a POST without a query.
+/// What a signature says of a request without a query.
 pub(crate) struct Signed<'a> {
     pub(crate) url: &'a Url,
     pub(crate) region: &'a str,
@@ -28,9 +28,14 @@ pub(crate) fn body_hash(body: &[u8]) -> String {
 impl Proof {
     /// Writes the headers that prove who sends a request; none where a header cannot hold that.
     pub(crate) fn put(&self, request: &Signed<'_>, headers: &mut HeaderMap) -> Option<()> {
+        self.put_for("POST", request, headers)
+    }
+
+    /// The same for a request of any method.
+    pub(crate) fn put_for(&self, method: &str, request: &Signed<'_>, headers: &mut HeaderMap) -> Option<()> {
         let authorization = match self {
             Self::Bearer(token) => format!("Bearer {token}"),
-            Self::Keys(keys) => sign(keys, request, headers, now_s())?,
+            Self::Keys(keys) => sign(keys, method, request, headers, now_s())?,
         };
         headers.insert(AUTHORIZATION, sensitive(&authorization)?);
         Some(())
@@ -43,7 +48,7 @@ fn sensitive(text: &str) -> Option<HeaderValue> {
     Some(value)
 }
 
-fn sign(keys: &AwsKeys, request: &Signed<'_>, headers: &mut HeaderMap, now_s: u64) -> Option<String> {
+fn sign(keys: &AwsKeys, method: &str, request: &Signed<'_>, headers: &mut HeaderMap, now_s: u64) -> Option<String> {
     let Signed { url, region, service, body_hash: payload } = request;
     let time = jiff::Timestamp::from_second(i64::try_from(now_s).ok()?).ok()?.strftime("%Y%m%dT%H%M%SZ").to_string();
     headers.insert("x-amz-date", HeaderValue::from_str(&time).ok()?);
@@ -58,7 +63,7 @@ fn sign(keys: &AwsKeys, request: &Signed<'_>, headers: &mut HeaderMap, now_s: u6
     let names = present.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
     // The path is escaped once more than it is sent.
     let path: Vec<_> = url.path().split('/').map(|part| utf8_percent_encode(part, RESERVED).to_string()).collect();
-    let canonical = format!("POST\n{}\n\n{lines}\n{names}\n{payload}", path.join("/"));
+    let canonical = format!("{method}\n{}\n\n{lines}\n{names}\n{payload}", path.join("/"));
 
     let scope = [&time[..8], region, service, "aws4_request"];
     let mac = |key: Vec<u8>, text: &str| {
@@ -78,7 +83,7 @@ mod tests {
     fn signature(keys: &AwsKeys, [url, service, body]: [&str; 3], headers: &mut HeaderMap, time: &str) -> String {
         let (url, now) = (Url::parse(url).unwrap(), time.parse::<jiff::Timestamp>().unwrap().as_second());
         let request = Signed { url: &url, region: "us-east-1", service, body_hash: &body_hash(body.as_bytes()) };
-        sign(keys, &request, headers, now.try_into().unwrap()).unwrap()
+        sign(keys, "POST", &request, headers, now.try_into().unwrap()).unwrap()
     }
 
     /// The case `post-vanilla` of the signing test suite of AWS (Apache-2.0), as the crate aws-sigv4 has it.

@@ -41,6 +41,11 @@ impl fmt::Debug for Proof {
 }
 
 impl Proof {
+    /// Keys of AWS that the configuration names.
+    pub(crate) fn of_keys(id: String, secret: String) -> Self {
+        Self::Keys(AwsKeys { id, secret, session: None })
+    }
+
     /// The secret that a request carries, and a refusal may repeat.
     pub(crate) fn sent(&self) -> &str {
         match self {

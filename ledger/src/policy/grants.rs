@@ -125,6 +125,14 @@ impl<'a> Forecast<'a> {
         }
     }
 
+    /// Whether a request that fills gaps leaves others their part of each burst.
+    pub(super) fn leaves_room(&mut self, id: PoolId, spend: Spend) -> bool {
+        self.pool(id).is_some_and(|pool| {
+            let wanted = super::gaps::levels(&pool.terms, spend);
+            pool.level.rates().into_iter().zip(wanted).all(|(level, wanted)| level >= wanted)
+        })
+    }
+
     /// Takes a request out of the forecast, if it fits.
     pub(super) fn take(&mut self, id: PoolId, spend: Spend) -> bool {
         let Some(pool) = self.pool(id) else { return false };

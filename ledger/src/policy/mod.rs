@@ -6,6 +6,7 @@
 //! is the batching, and there is no timer in it.
 
 mod finish;
+mod gaps;
 mod grants;
 mod placement;
 mod queue;
@@ -17,7 +18,7 @@ mod windows;
 mod tests;
 
 use crate::entry::{CallerSliceRequest, Contact, LeaderDecision, LeaseId, Op, QueuedRequest, ReplicaId, Request};
-use crate::model::{CallerAmounts, NodeId, PoolId, Scope, Windows};
+use crate::model::{CallerAmounts, NodeId, PoolId, Priority, Scope, Windows};
 use crate::state::{RequestKey, State};
 use crate::time::{Boot, LEASE_US, LedgerClock, RENEW_US, Stamp};
 use placement::Placer;
@@ -62,6 +63,9 @@ pub struct Config {
 
 impl Config {
     pub(crate) fn aged(&self, priority: u8, waited_us: u64) -> usize {
+        if priority == Priority::GAPS.0 {
+            return usize::from(self.levels.max(1));
+        }
         let own = usize::from(priority).min(usize::from(self.levels.max(1)) - 1);
         if own == 0 || self.aging_us == 0 {
             return own;
@@ -228,7 +232,8 @@ impl Policy {
             }
             // A head that does not fit saves up: whatever is behind it waits, however small.
             while let Some(head) = queue.head(&self.config).filter(|head| head.request.replica.is_none()) {
-                if plan.reserves.len() >= reserves_max || !forecast.take(pool, head.request.spend) {
+                let is_held_back = gaps::fills(&head.request) && !forecast.leaves_room(pool, head.request.spend);
+                if plan.reserves.len() >= reserves_max || is_held_back || !forecast.take(pool, head.request.spend) {
                     break;
                 }
                 let Some(waiter) = queue.pop(&self.config) else { break };
@@ -247,7 +252,7 @@ impl Policy {
             // Those who wait age, so the head may be another one soon.
             at(Boot(now.0 + AGE_EVERY_US));
             let (Some(head), Some(pool)) = (queue.head(&self.config), state.pools.get(&id)) else { continue };
-            if let Some(filled) = pool.filled_for(head.request.spend, state.rules_in_force()) {
+            if let Some(filled) = gaps::filled_for(pool, &head.request, state.rules_in_force()) {
                 let opens = pool.rests_until(state.stamp(), state.rules).unwrap_or_default();
                 let when = clock.boot_at(filled.max(opens));
                 // Room on a replica comes with a message, not with time.
@@ -357,7 +362,7 @@ impl Policy {
             plan.repeated_refusals.push((node, seq, refused.clone()));
             return;
         }
-        for limits in request.tenants.iter() {
+        for limits in gaps::demanded(&request) {
             let queued_demand = self.queued_demand.entry(limits.scope).or_default();
             *queued_demand = queued_demand.saturating_add(CallerAmounts::request(request.spend));
         }
@@ -385,7 +390,7 @@ impl Policy {
     }
 
     fn release_demand(&mut self, request: &Request) {
-        for limits in request.tenants.iter() {
+        for limits in gaps::demanded(request) {
             let Some(queued_demand) = self.queued_demand.get_mut(&limits.scope) else { continue };
             *queued_demand = queued_demand.saturating_sub(CallerAmounts::request(request.spend));
             if *queued_demand == CallerAmounts::default() {

@@ -83,7 +83,8 @@ struct TenantQueue {
 
 impl Queue {
     pub(super) fn new(levels: u8) -> Self {
-        let classes = (0..levels.max(1)).map(|_| PriorityClass::default()).collect();
+        // The last one is that of requests which fill gaps.
+        let classes = (0..=levels.max(1)).map(|_| PriorityClass::default()).collect();
         Self { classes, places: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: Boot(0) }
     }
 
@@ -162,7 +163,7 @@ impl Queue {
 
         // So does the priority's, by its weight over its share. Under `Hybrid` the most urgent is served first in any case: it takes no
         // share from the others, and moves nothing among them.
-        if config.discipline != Discipline::Hybrid || index > 0 {
+        if (config.discipline != Discipline::Hybrid || index > 0) && index < usize::from(config.levels.max(1)) {
             let start = self.virtual_now.max(class.finish);
             self.virtual_now = start;
             class.finish = start.saturating_add(weight / config.share(index));
@@ -190,7 +191,12 @@ impl Queue {
 
     /// What waits, of each rate by class.
     pub(super) fn waiting(&self) -> ByRate<Vec<u64>> {
-        std::array::from_fn(|kind| self.classes.iter().map(|class| class.waiting[kind]).collect())
+        std::array::from_fn(|kind| self.levels().iter().map(|class| class.waiting[kind]).collect())
+    }
+
+    /// The classes of all who do not fill gaps.
+    fn levels(&self) -> &[PriorityClass] {
+        &self.classes[..self.classes.len() - 1]
     }
 
     /// Lets waiting requests age: by one priority for each quantum, never into the first.
@@ -250,8 +256,8 @@ impl Queue {
     }
 
     fn next_class(&self, config: &Config) -> Option<usize> {
-        let mut waiting = self.classes.iter().enumerate().filter(|(_, class)| class.length > 0);
-        let first = waiting.clone().next()?.0;
+        let mut waiting = self.levels().iter().enumerate().filter(|(_, class)| class.length > 0);
+        let Some((first, _)) = waiting.clone().next() else { return (!self.is_empty()).then(|| self.levels().len()) };
         let strict = match config.discipline {
             Discipline::Strict => true,
             Discipline::WeightedFair => false,

@@ -2,6 +2,7 @@
 
 mod estimates;
 mod fairness;
+mod gaps;
 mod labelled_rig;
 mod order;
 mod repeats;

@@ -3,6 +3,7 @@
 mod advice;
 mod alerts;
 mod audit;
+mod batches;
 mod bills;
 mod caches;
 mod cluster;

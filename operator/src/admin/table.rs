@@ -5,9 +5,10 @@ use super::people::{Teams, Users};
 use super::route::{Kind, Route, route};
 use super::who::require;
 use super::{
-    Admin, advice, alerts, bills, caches, cluster, config, corrections, damage, database, doctor, events, extras,
-    firewall, firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import, price_updates,
-    prices, profiles, quotas, replicas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
+    Admin, advice, alerts, batches, bills, caches, cluster, config, corrections, damage, database, doctor, events,
+    extras, firewall, firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import,
+    price_updates, prices, profiles, quotas, replicas, routing, sessions, spent_elsewhere, target_keys, time_rules,
+    usage, why,
 };
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -358,6 +359,9 @@ pub(super) fn routes() -> Vec<Route> {
         route("put", "/guarantees/{*model}", "give a team a part of a model, or book one", put(replicas::guarantee))
             .body(&[("team", Text), ("percent", Whole), ("from", Text), ("until", Text)])
             .note("guarantee.set"),
+        route("get", "/batches", "batches of all keys, the latest first", get(batches::list)).query(&[("after", Text)]),
+        route("delete", "/batches/{batch}", "cancel a batch: no further line starts", delete(batches::cancel))
+            .note("batch.cancel"),
         route("get", "/caches", "keys and teams that get stored answers", get(caches::list)),
         route(
             "put",

@@ -89,6 +89,7 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     }
     above_zero("price_catalogue", "every_hours", config.price_catalogue.every_hours, &mut found);
     config.monthly_report.check(&mut found);
+    config.batches.check(&mut found);
     let url = &config.price_catalogue.url;
     if !url.is_empty() && !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
         found.push(Problem::new("price_catalogue.url", "must be an http:// or https:// address, or empty"));

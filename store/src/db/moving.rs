@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 /// Every table but those that say something of the database itself and those that migrations or triggers fill; in an order in which each may name rows of
 /// those before.
-const TABLES: [&str; 36] = [
+const TABLES: [&str; 39] = [
     "teams",
     "users",
     "more_teams",
@@ -36,6 +36,9 @@ const TABLES: [&str; 36] = [
     "clusters",
     "responses",
     "responses_held",
+    "batch_files",
+    "batches",
+    "batch_lines",
     "usage_groups",
     "usage_quarters",
     "usage_days",

@@ -6,9 +6,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// Tables that grow with use, as queries call them: in the view of keys by one letter or two.
-const GROWING: [&str; 24] = [
+const GROWING: [&str; 27] = [
     "api_keys",
     "audit_events",
+    "batch_files",
+    "batch_lines",
+    "batches",
     "decision_pages",
     "earlier_secrets",
     "firewall_counts",

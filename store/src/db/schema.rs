@@ -35,6 +35,7 @@ const SQLITE: &[Step] = &[
     ("0031_regions_of_teams", include_str!("../../migrations/sqlite/0031_regions_of_teams.sql")),
     ("0032_answer_caches", include_str!("../../migrations/sqlite/0032_answer_caches.sql")),
     ("0033_decisions", include_str!("../../migrations/sqlite/0033_decisions.sql")),
+    ("0034_batches", include_str!("../../migrations/sqlite/0034_batches.sql")),
 ];
 
 const POSTGRES: &[Step] = &[
@@ -63,6 +64,7 @@ const POSTGRES: &[Step] = &[
     ("0031_regions_of_teams", include_str!("../../migrations/postgres/0031_regions_of_teams.sql")),
     ("0032_answer_caches", include_str!("../../migrations/postgres/0032_answer_caches.sql")),
     ("0033_decisions", include_str!("../../migrations/postgres/0033_decisions.sql")),
+    ("0034_batches", include_str!("../../migrations/postgres/0034_batches.sql")),
 ];
 
 /// The tables of a database, by the steps that make them.

@@ -295,6 +295,14 @@ impl Identity {
             },
             None => return Err(LookupError::Unknown),
         };
+        self.lookup_hash(hash).await
+    }
+
+    /// The same by what the stores keep of a key, for work that goes on without its client.
+    ///
+    /// # Errors
+    /// See [`LookupError`].
+    pub async fn lookup_hash(&self, hash: KeyHash) -> Lookup {
         if let Some(answer) = self.in_memory(&hash) {
             return answer;
         }

@@ -6,6 +6,9 @@ use ledger::model::{QuotaLimit, QuotaWindow, Quotas, Scope, TenantLimits};
 /// Sessions that a key may begin in a day where nothing is said.
 const PER_DAY: u64 = 100;
 
+/// Batches that a key may begin in a day whose sessions nobody limits.
+const BATCHES_PER_DAY: u64 = 2_000;
+
 /// What each session of a key may use: the least of what the key, its user and its team say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTerms {
@@ -37,6 +40,19 @@ impl SessionTerms {
             version: limits.clone().map(|(_, version)| version).sum(),
         };
         (terms.cost_nano_usd.is_some() || terms.tokens.is_some() || terms.concurrent.is_some()).then_some(terms)
+    }
+
+    /// The terms of a batch whose key limits no session: `versions` are those of its key, user and team.
+    pub fn of_batch(versions: [u64; 3]) -> Self {
+        let version = versions.into_iter().sum();
+        Self {
+            cost_nano_usd: None,
+            tokens: None,
+            concurrent: None,
+            per_day: BATCHES_PER_DAY,
+            reserve_nano_usd: None,
+            version,
+        }
     }
 
     /// What the ledger gets of a session.

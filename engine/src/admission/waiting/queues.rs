@@ -1,9 +1,10 @@
-//! Who waits at this node, for operators and metrics. It only reads, and is on no request's way.
+//! Who waits at this node, for operators and metrics. It only reads, and is on no request's way. Lines of batches are left out: they are meant
+//! to wait.
 
 use super::SharedAdmission;
 use crate::board::Queue;
 use base::clock;
-use ledger::model::{PoolId, Scope};
+use ledger::model::{PoolId, Priority, Scope};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ impl SharedAdmission {
     pub fn waiting(&self) -> Vec<u64> {
         let state = self.lock();
         let mut waiting = Vec::new();
-        for (&(_, priority), &depth) in &state.depths {
+        for (&(_, priority), &depth) in state.depths.iter().filter(|((_, priority), _)| *priority != Priority::GAPS.0) {
             let index = usize::from(priority);
             if waiting.len() <= index {
                 waiting.resize(index + 1, 0);
@@ -40,7 +41,7 @@ impl SharedAdmission {
     /// Requests that wait at this node for one pool.
     pub fn waiting_at(&self, pool: PoolId) -> u64 {
         let state = self.lock();
-        state.depths.range((pool, 0)..=(pool, u8::MAX)).map(|(_, &depth)| depth as u64).sum()
+        state.depths.range((pool, 0)..(pool, Priority::GAPS.0)).map(|(_, &depth)| depth as u64).sum()
     }
 
     /// Requests that wait at this node, by pool; the longest queue first.
@@ -61,7 +62,12 @@ impl SharedAdmission {
     /// Groups those who wait: the pool, what they have in common, how many they are, and how long the first has waited. The largest comes first.
     fn by_pool_and<T: Ord>(&self, of: impl Fn(Option<Scope>) -> T) -> impl Iterator<Item = (Arc<str>, T, u64, u64)> {
         let (state, now_us) = (self.lock(), clock::boot_us());
-        let waiters: Vec<_> = state.waiters.values().map(|one| (one.at.0, one.caller, one.since_us)).collect();
+        let waiters: Vec<_> = state
+            .waiters
+            .values()
+            .filter(|one| one.at.1 != Priority::GAPS.0)
+            .map(|one| (one.at.0, one.caller, one.since_us))
+            .collect();
         let is_waited_for = |id: PoolId| state.depths.range((id, 0)..=(id, u8::MAX)).next().is_some();
         // Of ten thousand pools none is looked at while nobody waits.
         let names = state.names.iter().take_while(|_| !waiters.is_empty()).filter(|(_, id)| is_waited_for(**id));

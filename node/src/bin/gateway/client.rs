@@ -64,14 +64,18 @@ pub(super) struct Call<'a> {
     path: &'a [&'a str],
     query: Vec<(&'a str, String)>,
     body: Option<serde_json::Value>,
+    /// A body that is no JSON, and headers beside the key.
+    bytes: Option<bytes::Bytes>,
+    headers: Vec<(&'static str, String)>,
     /// It may take so long, whatever `--timeout` says.
     patience: Duration,
 }
 
 impl<'a> Call<'a> {
-    /// Reads; the path stands below `/api/v1/admin`.
+    /// Reads; the path stands below `/api/v1/admin`, unless it begins with `v1`, as those of clients do.
     pub(super) fn get(path: &'a [&'a str]) -> Self {
-        Self { method: Method::GET, path, query: Vec::new(), body: None, patience: Duration::ZERO }
+        let (query, headers) = (Vec::new(), Vec::new());
+        Self { method: Method::GET, path, query, body: None, bytes: None, headers, patience: Duration::ZERO }
     }
 
     /// Removes.
@@ -82,6 +86,18 @@ impl<'a> Call<'a> {
     /// Makes.
     pub(super) fn post(path: &'a [&'a str], body: &impl Serialize) -> Self {
         Self { method: Method::POST, body: Some(json(body)), ..Self::get(path) }
+    }
+
+    /// Sends a file.
+    pub(super) fn upload(path: &'a [&'a str], content_type: &str, bytes: Vec<u8>) -> Self {
+        let call = Self { method: Method::POST, bytes: Some(bytes.into()), ..Self::get(path) };
+        call.header("content-type", Some(content_type)).patient()
+    }
+
+    /// Adds a header, when there is one.
+    pub(super) fn header(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
+        self.headers.extend(value.map(|value| (name, value.to_string())));
+        self
     }
 
     /// Changes.
@@ -114,7 +130,11 @@ impl<'a> Call<'a> {
         let mut url = endpoint.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             let is_open = self.path.first().is_some_and(|first| OPEN.contains(first));
-            let root: &[&str] = if is_open { &["api", "v1"] } else { &["api", "v1", "admin"] };
+            let root: &[&str] = match self.path {
+                ["v1", ..] => &[],
+                _ if is_open => &["api", "v1"],
+                _ => &["api", "v1", "admin"],
+            };
             segments.pop_if_empty().extend(root).extend(self.path);
         }
         if !self.query.is_empty() {
@@ -278,6 +298,10 @@ impl Client {
             if let Some(body) = &call.body {
                 request = request.json(body);
             }
+            if let Some(bytes) = &call.bytes {
+                request = request.body(bytes.clone());
+            }
+            let request = call.headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
             match request.send().await {
                 Ok(answer) if answer.status().is_success() => return Ok(answer),
                 Ok(answer) => {

@@ -3,6 +3,7 @@
 
 mod advise;
 mod alerts;
+mod batch;
 mod bench;
 mod cache;
 mod circuit;
@@ -185,6 +186,8 @@ enum Run {
         #[command(subcommand)]
         run: session::SessionCommand,
     },
+    /// Batches: work that can wait, run in what people leave free.
+    Batch(batch::BatchArgs),
     /// What tokens cost.
     Price {
         #[command(subcommand)]
@@ -366,6 +369,13 @@ async fn run(command: Command) -> Result<(), Failure> {
         Run::Replica { run } => run.run(&context(endpoints)?).await,
         Run::Cache { run } => run.run(&context(endpoints)?).await,
         Run::Session { run } => run.run(&context(endpoints)?).await,
+        Run::Batch(args) if args.is_of_admin() => args.run(&context(endpoints)?).await,
+        Run::Batch(args) => {
+            let key = args.api_key.clone().or_else(|| login::kept(&endpoints)).or_else(|| endpoints.dev_file("key"));
+            let key = key.ok_or_else(|| Failure::NotAllowed("no API key: set TOKLIGENCE_API_KEY".to_owned()))?;
+            let client = Client::new(endpoints, Some(key), timeout)?;
+            args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
+        }
         Run::Price { run } => run.run(&context(endpoints)?).await,
         Run::Firewall { run } => run.run(&context(endpoints)?).await,
         Run::Circuit { run } => run.run(&context(endpoints)?).await,

@@ -23,6 +23,25 @@ pub(super) struct Sheet {
 /// # Errors
 /// Says what is wrong with the file, and where; nothing of it is read then.
 pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
+    read_by(file, column, |text| SEPARATORS.into_iter().find_map(|between| parsed(text, between, column)))
+}
+
+/// The same for a column of sentences. Where it is the only one, its head does not show which sign stands between cells, and a comma in a
+/// sentence may be as it was typed.
+pub(super) fn read_sentences(file: &Path, column: &str) -> Result<Sheet, Failure> {
+    read_by(file, column, |text| {
+        let readings = SEPARATORS.into_iter().filter_map(|between| parsed(text, between, column));
+        readings.min_by_key(|reading| reading.as_ref().map_or((true, false), |sheet| (false, sheet.head.len() == 1)))
+    })
+}
+
+const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+
+fn read_by(
+    file: &Path,
+    column: &str,
+    parse: impl FnOnce(&str) -> Option<Result<Sheet, String>>,
+) -> Result<Sheet, Failure> {
     let wrong = |why: String| Failure::Usage(format!("{}: {why}", file.display()));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
     if workbook::is_one(&bytes) {
@@ -31,7 +50,7 @@ pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
     let is_wide = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
     let text = if is_wide || std::str::from_utf8(&bytes).is_ok() { decoded(&bytes) } else { western(&bytes) };
     let text = text.map_err(|why| wrong(format!("{why}: save the file as `CSV UTF-8`")))?;
-    let sheet = [b',', b';', b'\t'].into_iter().find_map(|between| parsed(&text, between, column));
+    let sheet = parse(&text);
     let none = || Err(format!("no row has a cell `{column}`: the first row names the columns"));
     sheet.unwrap_or_else(none).map_err(wrong)
 }
@@ -136,7 +155,8 @@ pub(super) fn is_sum(name: &str) -> bool {
     SUMS.contains(&word.as_str())
 }
 
-fn named(cell: &str) -> String {
+/// The name of a column as heads have it.
+pub(super) fn named(cell: &str) -> String {
     let name = cell.to_lowercase().split_whitespace().collect::<Vec<_>>().join("_");
     // As address books have it.
     if ["e-mail", "e-mail_address", "email_address"].contains(&name.as_str()) { "email".to_owned() } else { name }

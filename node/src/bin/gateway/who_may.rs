@@ -47,6 +47,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("session show", "get /sessions/{*session}"),
     ("replica", "put /guarantees/{*model}"),
     ("replica list", "get /replicas"),
+    ("batch", ANYBODY),
     ("cache", "put /caches/{scope}"),
     ("cache list", "get /caches"),
     ("price", "put /prices/{*model}"),

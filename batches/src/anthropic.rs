@@ -1,0 +1,118 @@
+//! `/v1/messages/batches`. The body that makes one is kept as its file. Source: `resources/messages/batches.py` and
+//! `types/messages/message_batch.py` of Anthropic's Python SDK.
+
+use crate::asked::{Asked, list, reply};
+use crate::content::{self, Writer};
+use crate::create;
+use crate::input::InputReader;
+use crate::shared::{DAY_US, database_fails, now};
+use axum::body::Body;
+use dialects::{Route, Wire};
+use engine::body::large;
+use engine::error::Error;
+use futures_util::TryStreamExt;
+use http::Response;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use store::batches::{Batch, Dialect, Ending, File, Page, Terms};
+use store::written::moment;
+
+/// What its files are for; `/v1/files` does not show them.
+pub(crate) const PURPOSE: &str = "messages";
+
+const ENDPOINT: &str = "/v1/messages";
+
+pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
+    let (shared, unparsed) = (&asked.shared, Arc::new(AtomicUsize::new(0)));
+    let chunks = large(&shared.app.bodies, File::BYTES_MAX as usize, (&asked.head.headers, body), unparsed.clone())?;
+    let (endpoint, window) = (ENDPOINT.to_owned(), "24h".to_owned());
+    let terms = Terms { endpoint, window, results_kept_us: shared.retention_us(), ..Terms::default() };
+    let batch = create::begin(asked, Dialect::Anthropic, &Route::of(Wire::Anthropic), terms, DAY_US).await?;
+    let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.bodies.bytes_max);
+    let (mut writer, mut chunks) = (Writer::begin(shared, asked.owner, asked.caller.key_id).await?, Box::pin(chunks));
+    while !reader.is_over()
+        && let Some(chunk) = chunks.try_next().await?
+    {
+        unparsed.store(0, Ordering::Relaxed);
+        writer.add(&chunk).await?;
+        reader = create::feed(reader, chunk).await?;
+    }
+    let input = create::checked(asked, reader).await?;
+    if let Some(problem) = input.problems.first() {
+        let which = problem.line.map(|line| format!("requests.{}: ", line - 1)).unwrap_or_default();
+        return Err(Error::invalid("requests", format!("{which}{}", problem.message)));
+    }
+    writer.flush().await?;
+    writer.file.purpose = PURPOSE.to_owned();
+    shared.store.complete_file(&writer.file).await.map_err(database_fails)?;
+    // Where it is dropped, it is purged as soon as no batch reads it.
+    let batch = create::complete(asked, batch, writer.file.id, input).await?;
+    writer.keep();
+    Ok(reply(&shown(&batch)))
+}
+
+pub(crate) async fn all(asked: &Asked) -> Result<Response<Body>, Error> {
+    let is_ascending = asked.parameter("before_id").is_some();
+    let page = asked.page(if is_ascending { "before_id" } else { "after_id" }, Batch::id_of, [20, 1_000])?;
+    let page = Page { is_ascending, ..page };
+    let found = asked.shared.store.batches(Some((asked.owner, Dialect::Anthropic)), page, now()).await;
+    Ok(list(found.map_err(database_fails)?.iter().map(shown).collect(), page, is_ascending))
+}
+
+pub(crate) async fn one(asked: &Asked) -> Result<Response<Body>, Error> {
+    Ok(reply(&shown(&asked.batch(Dialect::Anthropic).await?)))
+}
+
+pub(crate) async fn cancel(asked: &Asked) -> Result<Response<Body>, Error> {
+    Ok(reply(&shown(&asked.cancel(Dialect::Anthropic).await?)))
+}
+
+pub(crate) async fn results(asked: &Asked) -> Result<Response<Body>, Error> {
+    let file = ended(asked).await?.progress.output_file.unwrap_or_default();
+    let file = asked.shared.store.file(asked.owner, file, now()).await.map_err(database_fails)?;
+    let file = file.ok_or_else(|| Error::UnknownObject { what: "batch", id: asked.id.clone() })?;
+    content::reply(&asked.shared.pieces, &file).await
+}
+
+pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
+    let (batch, store) = (ended(asked).await?, &asked.shared.store);
+    for file in batch.progress.output_file.into_iter().chain([batch.input_file]) {
+        store.expire_file(file).await.map_err(database_fails)?;
+    }
+    store.remove(batch.id).await.map_err(database_fails)?;
+    asked.shared.sweep.notify_one();
+    Ok(reply(&json!({ "id": batch.name(), "message_batch_id": batch.name(), "type": "message_batch_deleted" })))
+}
+
+async fn ended(asked: &Asked) -> Result<Batch, Error> {
+    let batch = Some(asked.batch(Dialect::Anthropic).await?).filter(|batch| batch.progress.ended_at.is_some());
+    let message = "this batch has not ended: wait for that, or cancel it".to_owned();
+    batch.ok_or(Error::Invalid { message, param: None })
+}
+
+fn shown(batch: &Batch) -> Value {
+    let (progress, totals) = (&batch.progress, &batch.progress.totals);
+    let (why, has_ended) = (progress.ending.map(|(why, _)| why), progress.ended_at.is_some());
+    let rest = batch.terms.lines.saturating_sub(totals.done());
+    let rest_as = |this: Ending| if has_ended && why == Some(this) { rest } else { 0 };
+    let cancelled_at = progress.ending.filter(|(why, _)| *why == Ending::Cancelled).map(|(_, at)| moment(at));
+    let status = match (has_ended, why) {
+        (true, _) => "ended",
+        (false, Some(Ending::Cancelled)) => "canceling",
+        (false, _) => "in_progress",
+    };
+    json!({
+        "id": batch.name(), "type": "message_batch", "processing_status": status,
+        "created_at": moment(batch.created_at), "expires_at": moment(batch.terms.expires_at),
+        "ended_at": progress.ended_at.map(moment), "cancel_initiated_at": cancelled_at, "archived_at": null,
+        // Without a host: behind a proxy the gateway does not know its own, and the SDKs take it from their base address.
+        "results_url": has_ended.then(|| format!("{ENDPOINT}/batches/{}/results", batch.name())),
+        "request_counts": {
+            "processing": if has_ended { 0 } else { rest }, "succeeded": totals.answered,
+            "errored": totals.failed + rest_as(Ending::Failed),
+            "canceled": rest_as(Ending::Cancelled), "expired": rest_as(Ending::Expired),
+        },
+        "tokligence": batch.details(),
+    })
+}

@@ -1,0 +1,114 @@
+//! A request to a route of files or batches, once its caller is known; and what all of these routes read and write alike.
+
+use crate::shared::{Shared, database_fails, now};
+use axum::body::Body;
+use engine::error::Error;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderValue, Response};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+use store::batches::{Batch, Dialect, Ending, Id, Page};
+use store::identity::{Caller, RouteGroup};
+
+pub(crate) struct Asked {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Arc<Caller>,
+    /// Whose files and batches it sees.
+    pub(crate) owner: Id,
+    pub(crate) head: Parts,
+    /// The id in its path.
+    pub(crate) id: String,
+}
+
+impl Asked {
+    pub(crate) fn new(shared: Arc<Shared>, caller: Arc<Caller>, head: Parts, id: String) -> Result<Self, Error> {
+        if ![RouteGroup::Chat, RouteGroup::Embeddings, RouteGroup::Images]
+            .into_iter()
+            .any(|group| caller.scopes.allows(group))
+        {
+            return Err(Error::RouteNotAllowed { group: RouteGroup::Chat.as_str() });
+        }
+        // People behind one key do not see each other's.
+        let owner = caller.people_by().and(caller.user).map_or(caller.key_id, |person| {
+            let hash = Sha256::new().chain_update(caller.key_id).chain_update(person).finalize();
+            std::array::from_fn(|at| hash[at])
+        });
+        Ok(Self { shared, caller, owner, head, id })
+    }
+
+    /// A parameter of its address.
+    pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
+        let mut pairs = self.head.uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
+        pairs.find(|(known, value)| *known == name && !value.is_empty()).map(|(_, value)| value)
+    }
+
+    /// The page that it asks for, which begins behind the id in the parameter `after`. It is one longer, to see whether there are more.
+    pub(crate) fn page(
+        &self,
+        after: &'static str,
+        id_of: fn(&str) -> Option<Id>,
+        [usual, most]: [u64; 2],
+    ) -> Result<Page, Error> {
+        let limit = self.parameter("limit").map_or(Some(usual), |limit| limit.parse().ok());
+        let limit = limit.filter(|limit| (1..=most).contains(limit));
+        let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be 1 to {most}")))?;
+        let wrong = || Error::invalid(after, format!("`{after}` must be an id of this list"));
+        let after = self.parameter(after).map(|id| id_of(id).ok_or_else(wrong)).transpose()?;
+        Ok(Page { after, is_ascending: false, most: limit + 1 })
+    }
+
+    /// The batch in its path. That of somebody else is as none.
+    pub(crate) async fn batch(&self, dialect: Dialect) -> Result<Batch, Error> {
+        let unknown = || Error::UnknownObject { what: "batch", id: self.id.clone() };
+        let id = Batch::id_of(&self.id).ok_or_else(unknown)?;
+        let batch = self.shared.store.batch(id, now()).await.map_err(database_fails)?;
+        batch.filter(|batch| batch.owner == self.owner && batch.dialect == dialect).ok_or_else(unknown)
+    }
+
+    /// Has no further line of it start. One that has ended stays as it is.
+    pub(crate) async fn cancel(&self, dialect: Dialect) -> Result<Batch, Error> {
+        let batch = self.batch(dialect).await?;
+        let changed = self.shared.store.change(batch.id, |progress| _ = progress.close(Ending::Cancelled, now())).await;
+        self.shared.pieces.news.notify_one();
+        Ok(changed.map_err(database_fails)?.unwrap_or(batch))
+    }
+
+    /// Refuses a further file where the key has no room for one.
+    pub(crate) async fn check_room(&self) -> Result<(), Error> {
+        let Shared { app, config, store, .. } = &*self.shared;
+        if !app.admission.has_release(3) {
+            return Err(Error::BatchesUnavailable {
+                why: "they need an upgraded group (`gateway cluster upgrade finalize`)",
+            });
+        }
+        if store.bytes_of_key(self.caller.key_id, now()).await.map_err(database_fails)?
+            < config.max_key_mb.saturating_mul(1 << 20)
+        {
+            return Ok(());
+        }
+        let problem = format!(
+            "the files of this API key take all of the {} MiB that they may (batches.max_key_mb): delete some",
+            config.max_key_mb
+        );
+        Err(Error::Rule { code: "storage_limit_reached", problem })
+    }
+}
+
+pub(crate) fn reply(body: &Value) -> Response<Body> {
+    let mut response = Response::new(Body::from(body.to_string()));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+/// A page of a list, as both vendors have it.
+pub(crate) fn list(mut found: Vec<Value>, page: Page, is_turned: bool) -> Response<Body> {
+    let has_more = found.len() as u64 == page.most;
+    found.truncate(found.len() - usize::from(has_more));
+    if is_turned {
+        found.reverse();
+    }
+    let [first, last] = [found.first(), found.last()].map(|one| one.map(|one| one["id"].clone()));
+    reply(&json!({ "object": "list", "data": found, "first_id": first, "last_id": last, "has_more": has_more }))
+}

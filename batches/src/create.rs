@@ -1,0 +1,120 @@
+//! Makes a batch of a file that was read, in either dialect: its session, and what it needs of the request that made it.
+
+use crate::asked::Asked;
+use crate::input::{Input, InputReader};
+use crate::service;
+use crate::shared::{beside, database_fails, now};
+use bytes::Bytes;
+use dialects::Route;
+use engine::envelope;
+use engine::error::Error;
+use engine::session_names::NamedSession;
+use std::time::Duration;
+use store::batches::{Batch, Dialect, Ending, Id, Problem, Terms};
+use store::identity::{RouteGroup, TEAM_HEADER, read_tag};
+
+/// Batches of one key that have not ended.
+const OPEN_MAX: usize = 200;
+
+const TAG_HEADER: &str = "x-tokligence-tag";
+
+/// Headers that each line has as the request had them, beside that which names a person.
+const KEPT_HEADERS: [&str; 4] = [TEAM_HEADER, TAG_HEADER, "anthropic-version", "anthropic-beta"];
+
+/// A batch as far as its request says it, before its file is read.
+pub(crate) async fn begin(
+    asked: &Asked,
+    dialect: Dialect,
+    route: &Route,
+    terms: Terms,
+    window_us: u64,
+) -> Result<Batch, Error> {
+    let (caller, headers, group) = (&asked.caller, &asked.head.headers, RouteGroup::of(route));
+    if !caller.scopes.allows(group) {
+        return Err(Error::RouteNotAllowed { group: group.as_str() });
+    }
+    let text = |name: &str| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()).into_owned());
+    if text(TAG_HEADER).is_some_and(|tag| read_tag(&tag).is_err()) {
+        return Err(Error::invalid(
+            "X-Tokligence-Tag",
+            "the header X-Tokligence-Tag must be a short text that can be seen",
+        ));
+    }
+    let (parent, [budget_nano_usd, tokens]) = NamedSession::of_batch(headers)?;
+    asked.check_room().await?;
+    let open = asked.shared.store.open_batches().await.map_err(database_fails)?;
+    if open.iter().filter(|batch| batch.key_id == caller.key_id).count() >= OPEN_MAX {
+        let problem = format!("this API key has {OPEN_MAX} batches that have not ended: wait for one, or cancel it");
+        return Err(Error::Rule { code: "batch_limit_reached", problem });
+    }
+    let kept = KEPT_HEADERS.into_iter().chain(caller.people_by());
+    let (id, created_at) = (asked.shared.app.ids.next().0, now());
+    let terms = Terms {
+        expires_at: created_at + window_us,
+        headers: kept.filter_map(|name| Some((name.to_owned(), text(name)?))).collect(),
+        budget_nano_usd,
+        tokens,
+        // Else an agent would get around the budget of its run.
+        parent_session: parent.filter(|_| caller.session.is_some()).map(|name| name.to_string()),
+        ..terms
+    };
+    Ok(Batch { id, owner: asked.owner, key_id: caller.key_id, dialect, created_at, terms, ..Batch::default() })
+}
+
+/// Reads the next piece of a file.
+pub(crate) async fn feed(mut reader: InputReader, piece: Bytes) -> Result<InputReader, Error> {
+    beside(move || {
+        reader.feed(&piece);
+        reader
+    })
+    .await
+}
+
+/// What a file has, with the models among its problems that the caller cannot use.
+pub(crate) async fn checked(asked: &Asked, reader: InputReader) -> Result<Input, Error> {
+    let (app, mut input) = (&asked.shared.app, beside(move || reader.end()).await?);
+    if input.models.keys().any(|model| app.pools.find(model).is_none()) {
+        app.catch_up_models().await;
+    }
+    let refused = input.models.iter().filter_map(|(model, &line)| {
+        let failure = envelope::failure(&api::batches::find(app, &asked.caller, model).err()?);
+        let (code, param) = (failure.code.unwrap_or_default(), Some("model".to_owned()));
+        Some(Problem { code, message: failure.message, line: Some(line), param })
+    });
+    input.problems.extend(refused.take(10));
+    Ok(input)
+}
+
+/// Keeps the batch, and has all nodes begin with it. One whose file has problems has failed at once.
+pub(crate) async fn complete(asked: &Asked, mut batch: Batch, file: Id, mut input: Input) -> Result<Batch, Error> {
+    let shared = &asked.shared;
+    (batch.input_file, batch.model) = (file, std::mem::take(&mut input.model));
+    if !input.problems.is_empty() {
+        batch.progress.close(Ending::Failed, batch.created_at);
+        (batch.progress.problems, batch.progress.ended_at) = (input.problems, Some(batch.created_at));
+        let kept_until = batch.created_at + shared.retention_us();
+        shared.store.create(&batch, &[], Some(kept_until)).await.map_err(database_fails)?;
+        return Ok(batch);
+    }
+    (batch.terms.lines, batch.terms.bytes) =
+        (input.lines.len() as u64, input.lines.iter().map(|line| line.bytes).sum());
+    let admission = &shared.app.admission;
+    let session = admission.session_of_batch(&asked.caller, &batch).await?;
+    if session.is_none() && batch.terms.budget_nano_usd.or(batch.terms.tokens).is_some() {
+        let why = "a batch has no budget while scheduling.enabled is false";
+        return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", why));
+    }
+    let mut tenants = crate::work::tenants(&shared.app, &asked.caller, &batch.model).to_vec();
+    tenants.extend(session.iter().flat_map(|session| &session.tenants));
+    batch.session = session.and_then(|session| Some(session.tenants.first()?.scope.id));
+    batch.progress.is_judged =
+        batch.terms.budget_nano_usd.is_none() && admission.money_within(&tenants, Duration::ZERO).is_none();
+    if input.models.len() == 1 {
+        batch.progress.service = service::offer(shared, &asked.caller, &batch, &tenants);
+    }
+    shared.store.create(&batch, &input.lines, None).await.map_err(database_fails)?;
+    tracing::info!(batch = batch.name(), key = &*asked.caller.key_prefix, lines = batch.terms.lines, "a batch begins");
+    let pieces = shared.pieces.clone();
+    tokio::spawn(async move { pieces.announce().await });
+    Ok(batch)
+}

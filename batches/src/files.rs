@@ -1,0 +1,136 @@
+//! `/v1/files`, for files of batches. Source: `resources/files.py` and `types/file_object.py` of OpenAI's Python SDK 3.76.
+
+use crate::asked::{Asked, list, reply};
+use crate::content::{self, Writer};
+use crate::shared::{HOUR_US, SECOND_US, database_fails, now};
+use axum::body::Body;
+use engine::body::{broken_form, large};
+use engine::error::Error;
+use http::Response;
+use http::header::CONTENT_TYPE;
+use multer::Multipart;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use store::batches::{File, Id, Page};
+use store::identity::parse_id;
+
+/// What a file is for: the lines of a batch, or its results.
+pub(crate) const INPUT: &str = "batch";
+pub(crate) const OUTPUT: &str = "batch_output";
+
+/// What a form may have beside its file.
+const FIELDS_MAX: usize = 16;
+const FIELD_BYTES_MAX: usize = 1_024;
+const NAME_CHARS_MAX: usize = 255;
+
+pub(crate) fn name(id: Id) -> String {
+    format!("file-{}", hex::encode(id))
+}
+
+fn id_of(name: &str) -> Option<Id> {
+    parse_id(name.strip_prefix("file-")?)
+}
+
+pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
+    let (shared, headers) = (&asked.shared, &asked.head.headers);
+    let boundary = headers.get(CONTENT_TYPE).and_then(|said| multer::parse_boundary(said.to_str().ok()?).ok());
+    let no_form = || Error::invalid("file", "send multipart/form-data with one `file`, and `purpose` = `batch`");
+    let (boundary, unparsed) = (boundary.ok_or_else(no_form)?, Arc::new(AtomicUsize::new(0)));
+    let too_large = || Error::BodyTooLarge { limit: File::BYTES_MAX as usize };
+    let chunks = large(&shared.app.bodies, File::BYTES_MAX as usize + (64 << 10), (headers, body), unparsed.clone());
+    let mut form = Multipart::new(
+        chunks.map_err(|error| if matches!(error, Error::BodyTooLarge { .. }) { too_large() } else { error })?,
+        boundary,
+    );
+    asked.check_room().await?;
+    let (mut writer, mut fields) = (None, BTreeMap::new());
+    for _ in 0..FIELDS_MAX {
+        let Some(mut field) = form.next_field().await.map_err(broken_form)? else { break };
+        let name = field.name().unwrap_or_default().to_owned();
+        if name != "file" {
+            let mut text = Vec::new();
+            while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
+                text.extend(chunk.iter().take(FIELD_BYTES_MAX.saturating_sub(text.len())));
+            }
+            fields.insert(name, String::from_utf8_lossy(&text).trim().to_owned());
+            // The SDKs say it before they send the file.
+            check_purpose(fields.get("purpose").map_or(INPUT, String::as_str))?;
+            continue;
+        }
+        if writer.is_some() {
+            return Err(no_form());
+        }
+        let writer = writer.insert(Writer::begin(shared, asked.owner, asked.caller.key_id).await?);
+        writer.file.filename = field.file_name().unwrap_or("upload").chars().take(NAME_CHARS_MAX).collect();
+        while let Some(chunk) = field.chunk().await.map_err(broken_form)? {
+            unparsed.store(0, Ordering::Relaxed);
+            if writer.file.bytes + chunk.len() as u64 > File::BYTES_MAX {
+                return Err(too_large());
+            }
+            writer.add(&chunk).await?;
+        }
+    }
+    let mut writer = writer.filter(|_| fields.contains_key("purpose")).ok_or_else(no_form)?;
+    let seconds = fields.get("expires_after[seconds]").map(|seconds| seconds.parse().unwrap_or(0));
+    writer.file.expires_at = writer.file.created_at + kept_us(asked, "expires_after", seconds)?;
+    writer.file.purpose = INPUT.to_owned();
+    writer.flush().await?;
+    shared.store.complete_file(&writer.file).await.map_err(database_fails)?;
+    Ok(reply(&shown(&writer.keep())))
+}
+
+fn check_purpose(purpose: &str) -> Result<(), Error> {
+    let other = || Error::invalid("purpose", "this gateway keeps files for batches alone: `purpose` must be `batch`");
+    (purpose == INPUT).then_some(()).ok_or_else(other)
+}
+
+/// How long a file is kept of which its client says so many seconds, or nothing.
+pub(crate) fn kept_us(asked: &Asked, member: &'static str, seconds: Option<u64>) -> Result<u64, Error> {
+    let wished = seconds.map_or(u64::MAX, |seconds| seconds.saturating_mul(SECOND_US));
+    if wished < HOUR_US {
+        return Err(Error::invalid(member, format!("the `seconds` of `{member}` must be 3600 at least")));
+    }
+    Ok(wished.min(asked.shared.retention_us()))
+}
+
+pub(crate) async fn all(asked: &Asked) -> Result<Response<Body>, Error> {
+    let page =
+        Page { is_ascending: asked.parameter("order") == Some("asc"), ..asked.page("after", id_of, [10_000; 2])? };
+    let is_wanted =
+        |purpose| if asked.parameter("purpose").is_none_or(|wanted| wanted == purpose) { purpose } else { "" };
+    let found = asked.shared.store.files(asked.owner, [INPUT, OUTPUT].map(is_wanted), page, now()).await;
+    Ok(list(found.map_err(database_fails)?.iter().map(shown).collect(), page, false))
+}
+
+pub(crate) async fn one(asked: &Asked) -> Result<Response<Body>, Error> {
+    Ok(reply(&shown(&find(asked, &asked.id).await?)))
+}
+
+pub(crate) async fn content(asked: &Asked) -> Result<Response<Body>, Error> {
+    content::reply(&asked.shared.pieces, &find(asked, &asked.id).await?).await
+}
+
+/// A batch that reads it goes on.
+pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
+    let file = find(asked, &asked.id).await?;
+    asked.shared.store.expire_file(file.id).await.map_err(database_fails)?;
+    asked.shared.sweep.notify_one();
+    Ok(reply(&json!({ "id": name(file.id), "object": "file", "deleted": true })))
+}
+
+/// A file of the caller. That of somebody else is as none.
+pub(crate) async fn find(asked: &Asked, name: &str) -> Result<File, Error> {
+    let unknown = || Error::UnknownObject { what: "file", id: name.to_owned() };
+    let found = asked.shared.store.file(asked.owner, id_of(name).ok_or_else(unknown)?, now()).await;
+    found.map_err(database_fails)?.filter(|file| [INPUT, OUTPUT].contains(&&*file.purpose)).ok_or_else(unknown)
+}
+
+fn shown(file: &File) -> Value {
+    json!({
+        "id": name(file.id), "object": "file", "bytes": file.bytes, "filename": file.filename, "purpose": file.purpose,
+        "created_at": file.created_at / SECOND_US, "expires_at": file.expires_at / SECOND_US,
+        "status": "processed", "status_details": null,
+    })
+}

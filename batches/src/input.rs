@@ -1,0 +1,332 @@
+//! Finds the lines of a batch in its file as the pieces come, and what is wrong with them. Pure. Whether a model takes a line is the pipeline's
+//! to say, when it runs.
+
+use dialects::kinds::{Gives, KINDS, Sent, Unit};
+use dialects::{Route, Wire};
+use engine::error::short;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use std::collections::{BTreeMap, HashSet};
+use store::batches::{Dialect, NewLine, Problem};
+
+pub(crate) const LINES_MAX: usize = 50_000;
+const CUSTOM_ID_MAX: usize = 512;
+
+/// Problems that are told; the rest of such a file is not read.
+const PROBLEMS_MAX: usize = 100;
+
+/// What a list of requests may have beside them and spaces.
+const AROUND_MAX: usize = 4 * LINES_MAX;
+
+/// The route of lines that have this address, with or without its version.
+pub(crate) fn route(endpoint: &str) -> Option<Route> {
+    Some(match endpoint.strip_prefix("/v1").unwrap_or(endpoint) {
+        "/chat/completions" => Route::of(Wire::Chat),
+        "/responses" => Route::of(Wire::Responses),
+        "/embeddings" => Route::of(Wire::Embeddings),
+        "/messages" => Route::of(Wire::Anthropic),
+        // A line holds JSON, and so does its result.
+        path => Route::of_kind(KINDS.into_iter().find(|kind| {
+            kind.path == path && kind.sent != Sent::Socket && kind.gives != Gives::Sound && kind.unit != Unit::Second
+        })?),
+    })
+}
+
+/// A line as clients write it.
+#[derive(Deserialize)]
+struct Written<'a> {
+    custom_id: Option<String>,
+    method: Option<String>,
+    url: Option<String>,
+    #[serde(borrow, alias = "params")]
+    body: Option<&'a RawValue>,
+}
+
+/// The request in a line that was found good.
+pub(crate) fn request_in(line: &[u8]) -> Option<&[u8]> {
+    Some(serde_json::from_slice::<Written<'_>>(line).ok()?.body?.get().as_bytes())
+}
+
+/// What a file has.
+#[derive(Debug, Default)]
+pub(crate) struct Input {
+    pub(crate) lines: Vec<NewLine>,
+    /// The model of its first line.
+    pub(crate) model: String,
+    /// Each model, with the first line that names it.
+    pub(crate) models: BTreeMap<String, u64>,
+    pub(crate) problems: Vec<Problem>,
+}
+
+/// Reads a file: one request in each line, or Anthropic's object with a list of them.
+#[derive(Debug, Default)]
+pub(crate) struct InputReader {
+    dialect: Dialect,
+    endpoint: String,
+    line_max: usize,
+    input: Input,
+    custom_ids: HashSet<String>,
+    /// How much was read, and which line of the file that ends in, from 1.
+    position: u64,
+    number: u64,
+    /// The line at hand, and where it begins.
+    line: Vec<u8>,
+    start: u64,
+    is_over: bool,
+    list: ListState,
+}
+
+/// Where the reader of a list stands.
+#[derive(Debug, Default)]
+struct ListState {
+    depth: u64,
+    is_in_text: bool,
+    is_escaped: bool,
+    /// All of it without spaces, with a 0 for each request.
+    around: Vec<u8>,
+}
+
+impl InputReader {
+    pub(crate) fn new(dialect: Dialect, endpoint: &str, line_max: usize) -> Self {
+        Self { dialect, endpoint: endpoint.to_owned(), line_max, number: 1, ..Self::default() }
+    }
+
+    /// Whether the rest of the file would change nothing.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    pub(crate) fn feed(&mut self, mut bytes: &[u8]) {
+        if self.position == 0 {
+            if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
+                self.end_with("invalid_json_line", "the file is in UTF-16: save it in UTF-8".to_owned());
+            } else if let Some(rest) = bytes.strip_prefix(b"\xef\xbb\xbf") {
+                (bytes, self.position, self.start) = (rest, 3, 3);
+            }
+        }
+        while !bytes.is_empty() && !self.is_over {
+            let (read, is_whole) = match self.dialect {
+                Dialect::Openai => self.of_line(bytes),
+                Dialect::Anthropic => self.of_list(bytes),
+            };
+            (bytes, self.position) = (&bytes[read..], self.position + read as u64);
+            if self.line.len() > self.line_max {
+                let why = format!("this request is longer than {} bytes (http.max_body_bytes)", self.line_max);
+                self.end_with("request_too_large", why);
+            } else if is_whole {
+                self.end_line();
+            }
+        }
+    }
+
+    pub(crate) fn end(mut self) -> Input {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct List {
+            requests: Vec<u8>,
+        }
+        if !self.is_over && self.dialect == Dialect::Openai {
+            self.end_line();
+        } else if !self.is_over {
+            let list = serde_json::from_slice::<List>(&self.list.around).ok();
+            if list.is_none_or(|list| list.requests.len() as u64 != self.number - 1) {
+                self.end_with("invalid_request", NO_LIST.to_owned());
+            }
+        }
+        if self.input.lines.is_empty() && self.input.problems.is_empty() {
+            self.end_with("empty_file", "there is no request in it".to_owned());
+        }
+        self.input
+    }
+
+    /// Takes what belongs to the line at hand; says how much that was, and whether it is whole then.
+    fn of_line(&mut self, bytes: &[u8]) -> (usize, bool) {
+        let end = memchr::memchr(b'\n', bytes);
+        self.line.extend_from_slice(&bytes[..end.unwrap_or(bytes.len())]);
+        end.map_or((bytes.len(), false), |end| (end + 1, true))
+    }
+
+    /// The same in a list, whose requests are the objects at its third level.
+    fn of_list(&mut self, bytes: &[u8]) -> (usize, bool) {
+        for (at, &byte) in bytes.iter().enumerate() {
+            let list = &mut self.list;
+            if self.line.is_empty() && !list.is_in_text && byte == b'{' && list.depth == 2 {
+                self.start = self.position + at as u64;
+                self.line.push(byte);
+                list.around.push(b'0');
+            } else if !self.line.is_empty() {
+                self.line.push(byte);
+            } else if list.is_in_text || !byte.is_ascii_whitespace() {
+                list.around.push(byte);
+            }
+            match byte {
+                _ if list.is_escaped => list.is_escaped = false,
+                b'\\' => list.is_escaped = list.is_in_text,
+                b'"' => list.is_in_text = !list.is_in_text,
+                b'{' | b'[' if !list.is_in_text => list.depth += 1,
+                b'}' | b']' if !list.is_in_text => list.depth = list.depth.saturating_sub(1),
+                _ => {}
+            }
+            if !self.line.is_empty() && list.depth == 2 {
+                return (at + 1, true);
+            }
+            if list.around.len() > AROUND_MAX {
+                self.end_with("invalid_request", NO_LIST.to_owned());
+                break;
+            }
+        }
+        (bytes.len(), false)
+    }
+
+    fn end_line(&mut self) {
+        let line = std::mem::take(&mut self.line);
+        if !line.trim_ascii().is_empty() {
+            match self.check(&line) {
+                _ if self.input.lines.len() == LINES_MAX => {
+                    self.end_with("too_many_tasks", format!("a batch has {LINES_MAX} requests at the most"));
+                }
+                Ok(custom_id) => {
+                    self.input.lines.push(NewLine { custom_id, start: self.start, bytes: line.len() as u64 })
+                }
+                Err((code, param, message)) => {
+                    let (line, param) = (Some(self.number), param.map(str::to_owned));
+                    self.input.problems.push(Problem { code: code.to_owned(), message, line, param });
+                    self.is_over = self.input.problems.len() >= PROBLEMS_MAX;
+                }
+            }
+        }
+        (self.number, self.start) = (self.number + 1, self.position);
+    }
+
+    fn end_with(&mut self, code: &str, message: String) {
+        let line = (code != "empty_file" && code != "invalid_request").then_some(self.number);
+        self.input.problems.push(Problem { code: code.to_owned(), message, line, param: None });
+        self.is_over = true;
+    }
+
+    /// Gives the id of a line as JSON; or a code, the member that is wrong, and a sentence.
+    fn check(&mut self, line: &[u8]) -> Result<String, (&'static str, Option<&'static str>, String)> {
+        #[derive(Deserialize)]
+        struct Head {
+            model: Option<String>,
+            stream: Option<bool>,
+            background: Option<bool>,
+        }
+        let member = if self.dialect == Dialect::Openai { "body" } else { "params" };
+        let missing = |name| ("missing_required_parameter", Some(name), format!("`{name}` is missing"));
+        let no_json =
+            |why: &str| ("invalid_json_line", None, format!("each line must be one JSON object: {}", short(why)));
+        if !line.trim_ascii_start().starts_with(b"{") {
+            return Err(no_json("this one does not begin with `{`"));
+        }
+        let written: Written<'_> = serde_json::from_slice(line).map_err(|cause| no_json(&cause.to_string()))?;
+        let custom_id = written.custom_id.filter(|id| !id.is_empty()).ok_or_else(|| missing("custom_id"))?;
+        if custom_id.len() > CUSTOM_ID_MAX {
+            return Err((
+                "invalid_custom_id",
+                Some("custom_id"),
+                format!("`custom_id` has {CUSTOM_ID_MAX} bytes at the most"),
+            ));
+        }
+        if written.method.is_some_and(|method| !method.eq_ignore_ascii_case("POST")) {
+            return Err(("invalid_method", Some("method"), "`method` must be POST".to_owned()));
+        }
+        let bare = |url: &str| url.strip_prefix("/v1").unwrap_or(url).to_owned();
+        if written.url.is_some_and(|url| bare(&url) != bare(&self.endpoint)) {
+            return Err(("invalid_url", Some("url"), format!("`url` must be that of the batch, {}", self.endpoint)));
+        }
+        let body =
+            written.body.map(RawValue::get).filter(|body| body.starts_with('{')).ok_or_else(|| missing(member))?;
+        let head: Head =
+            serde_json::from_str(body).map_err(|cause| ("invalid_request", Some(member), short(&cause.to_string())))?;
+        if head.stream == Some(true) || head.background == Some(true) {
+            return Err((
+                "invalid_request",
+                Some(member),
+                "a line of a batch has neither `stream` nor `background`".to_owned(),
+            ));
+        }
+        let by_default = || Some(route(&self.endpoint)?.kind?.default_model?.to_owned());
+        let model = short(&head.model.or_else(by_default).ok_or_else(|| missing("model"))?);
+        let as_json = serde_json::Value::from(custom_id.as_str()).to_string();
+        if !self.custom_ids.insert(custom_id) {
+            return Err((
+                "duplicate_custom_id",
+                Some("custom_id"),
+                format!("another request has the `custom_id` {as_json}"),
+            ));
+        }
+        if self.input.models.is_empty() {
+            self.input.model.clone_from(&model);
+        }
+        self.input.models.entry(model).or_insert(self.number);
+        Ok(as_json)
+    }
+}
+
+const NO_LIST: &str = "the body must be a JSON object with `requests`, a list of objects, and nothing else";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads a file in pieces of every length, which have to give the same.
+    fn read(dialect: Dialect, file: &str) -> (Vec<&str>, Vec<(String, Option<u64>)>) {
+        let by = |length: usize| {
+            let mut reader = InputReader::new(dialect, "/v1/chat/completions", 200);
+            file.as_bytes().chunks(length).for_each(|piece| reader.feed(piece));
+            let input = reader.end();
+            let text = |line: &NewLine| &file[line.start as usize..][..line.bytes as usize];
+            let problems = input.problems.into_iter().map(|problem| (problem.code, problem.line));
+            (input.lines.iter().map(text).collect::<Vec<_>>(), problems.collect::<Vec<_>>())
+        };
+        (3..file.len()).for_each(|length| assert_eq!(by(length), by(file.len()), "{length}"));
+        by(file.len().max(1))
+    }
+
+    #[test]
+    fn lines_are_found_whatever_an_editor_has_put_around_them() {
+        let [a, b] =
+            ["a", "ü"].map(|id| format!(r#"{{"custom_id":"{id}","url":"/chat/completions","body":{{"model":"m"}}}}"#));
+        let file = format!("\u{feff}{a}\r\n\n  \n{b}");
+        let (lines, problems) = read(Dialect::Openai, &file);
+        assert_eq!((lines.iter().map(|line| line.trim()).collect::<Vec<_>>(), problems), (vec![&*a, &*b], vec![]));
+        assert_eq!(request_in(lines[0].as_bytes()), Some(&br#"{"model":"m"}"#[..]));
+    }
+
+    #[test]
+    fn each_wrong_line_is_named_by_its_number() {
+        let good = r#"{"custom_id":"a","body":{"model":"m"}}"#;
+        let long = format!(r#"{{"custom_id":"{}"}}"#, "x".repeat(200));
+        for (line, code) in [
+            (good, "duplicate_custom_id"),
+            ("[1]", "invalid_json_line"),
+            (r#"{"custom_id":"b""#, "invalid_json_line"),
+            (r#"{"body":{"model":"m"}}"#, "missing_required_parameter"),
+            (r#"{"custom_id":"b","body":{}}"#, "missing_required_parameter"),
+            (r#"{"custom_id":"b","method":"GET","body":{"model":"m"}}"#, "invalid_method"),
+            (r#"{"custom_id":"b","url":"/v1/embeddings","body":{"model":"m"}}"#, "invalid_url"),
+            (r#"{"custom_id":"b","body":{"model":"m","stream":true}}"#, "invalid_request"),
+            (&long, "request_too_large"),
+        ] {
+            assert_eq!(read(Dialect::Openai, &format!("{good}\n\n{line}\n")).1, [(code.to_owned(), Some(3))], "{line}");
+        }
+        assert_eq!(read(Dialect::Openai, "\n").1, [("empty_file".to_owned(), None)]);
+    }
+
+    #[test]
+    fn the_requests_of_a_list_are_found_and_nothing_else_passes_for_one() {
+        let [a, b] = ["a", r#"}]\"{\\"#]
+            .map(|id| format!("{{\"custom_id\": \"{id}\",\n\"params\": {{\"model\":\"m\",\"x\":[{{}}]}}}}"));
+        let file = format!("{{ \"requests\" : [\n{a} , {b}] }}\n");
+        assert_eq!(read(Dialect::Anthropic, &file), (vec![&*a, &*b], vec![]));
+        for wrong in [
+            format!("{{\"requests\":[{a}"),
+            format!("{{\"requests\":[{a},0]}}"),
+            format!("{{\"requests\":[{a}{b}]}}"),
+            format!("{{\"other\":[{a}]}}"),
+        ] {
+            assert_eq!(read(Dialect::Anthropic, &wrong).1, [("invalid_request".to_owned(), None)], "{wrong}");
+        }
+    }
+}

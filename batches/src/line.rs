@@ -1,0 +1,306 @@
+//! One line from its file through the pipeline, as often as it takes to a result. What a client would try again later waits here.
+
+use crate::service::Service;
+use crate::work::{Outcome, Slot, Stage, tenants};
+use crate::{input, results};
+use axum::body::Body;
+use bytes::Bytes;
+use dialects::chat::{BilledAs, Usage};
+use dialects::{Pieces, Route};
+use engine::admission::{Refusal, Session};
+use engine::batch_line::{BatchLine, Booking};
+use engine::envelope;
+use engine::error::Error;
+use engine::request_context::{Arrival, RequestContext};
+use engine::routing::Target;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::header::RETRY_AFTER;
+use http::{Response, StatusCode};
+use ledger::model::Dimension;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use store::batches::{Costs, LineResult, Totals};
+use store::identity::{PayerError, RouteGroup};
+use tokio::time::{Instant, sleep};
+
+/// How often a provider may fail a line, at no cost, before that is its result. It waits twice as long each time.
+const FAILURES_MAX: u32 = 3;
+
+/// How long a line waits where nobody says for how long, and at the most.
+const AGAIN: Duration = Duration::from_secs(2);
+const AGAIN_MAX: Duration = Duration::from_secs(30);
+
+/// After so long without a leader, a node leaves its lines to the others for a while.
+const CUT_OFF: Duration = Duration::from_secs(8);
+const REST: Duration = Duration::from_secs(3);
+
+/// What follows from one try.
+#[derive(Debug, PartialEq, Eq)]
+enum Next {
+    /// Its reply is the result.
+    Keep,
+    /// Another try, as often as it takes.
+    Wait(Duration),
+    /// Another try, a few times.
+    Failed,
+    /// Another try, unless this node is cut off.
+    NoLeader,
+    /// Somebody has to do something first.
+    Pause(String),
+}
+
+pub(crate) async fn run(slot: Arc<Slot>, service: Arc<Service>) {
+    let tries = AssertUnwindSafe(until_result(&slot, &service)).catch_unwind();
+    let outcome = tokio::select! {
+        biased;
+        () = slot.leaves() => Some(Outcome::GivenBack),
+        outcome = tries => outcome.ok(),
+    };
+    let outcome = match outcome {
+        Some(outcome) => outcome,
+        None => {
+            let context = context(&slot, None);
+            result(&slot, &context, envelope::respond(&Error::Internal, context.family, context.arrival.id)).await
+        }
+    };
+    slot.end(outcome);
+}
+
+async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
+    let (work, mut failures, mut leaderless) = (&slot.work, 0, None);
+    let route = input::route(&work.batch.terms.endpoint);
+    loop {
+        let mut context = context(slot, route.as_ref());
+        let Ok(target) = crate::service::target_for(slot) else { return Outcome::Unanswered };
+        let is_unanswered = Arc::new(AtomicBool::new(false));
+        let line = Line {
+            slot: slot.clone(),
+            service: service.clone(),
+            session: None,
+            target,
+            is_unanswered: is_unanswered.clone(),
+        };
+        let outcome = once(line, route.clone(), &mut context).await;
+        if is_unanswered.load(Ordering::Relaxed) {
+            return Outcome::Unanswered;
+        }
+        let next = match &outcome {
+            _ if context.was_charged => Next::Keep,
+            Ok(response) => after_reply(response),
+            Err(error) => after_error(error),
+        };
+        if next == Next::Keep || next == Next::Failed && failures == FAILURES_MAX {
+            let response = outcome.unwrap_or_else(|error| api::batches::finish(&work.shared.app, &context, Err(error)));
+            return result(slot, &context, response).await;
+        }
+        slot.enter(Stage::Asking);
+        leaderless = leaderless.or_else(|| Some(Instant::now())).filter(|_| next == Next::NoLeader);
+        match next {
+            Next::Pause(why) => pause(slot, why).await,
+            Next::NoLeader if leaderless.is_some_and(|since| since.elapsed() > CUT_OFF) => {
+                work.state().resting = Some(Instant::now() + REST);
+                return Outcome::GivenBack;
+            }
+            Next::NoLeader => sleep(Duration::from_millis(100)).await,
+            Next::Wait(time) => sleep(time.min(AGAIN_MAX)).await,
+            Next::Failed | Next::Keep => {
+                sleep(Duration::from_secs(1 << failures)).await;
+                failures += 1;
+            }
+        }
+    }
+}
+
+fn context(slot: &Slot, route: Option<&Route>) -> RequestContext {
+    let arrival = Arrival { id: slot.work.shared.app.ids.next(), at_us: base::clock::boot_us(), client: None };
+    let route = route.cloned().or_else(|| input::route(&slot.work.batch.terms.endpoint));
+    RequestContext::new(arrival, route.map_or(dialects::Family::Openai, |route| route.wire.family()))
+}
+
+async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext) -> Result<Response<Body>, Error> {
+    let slot = line.slot.clone();
+    let (work, app, route) = (&slot.work, &*slot.work.shared.app, route.ok_or(Error::Internal)?);
+    let mut look = Duration::from_millis(5);
+    let caller = loop {
+        let caller = work.caller().await?;
+        let tenants = tenants(app, &caller, &work.batch.model);
+        if work.state().tenants.replace(tenants.clone()).is_none() {
+            work.changed.notify_one();
+        }
+        // What a provider has already is to hold its money, whatever that leaves.
+        if slot.state().remote.is_some() || app.admission.leaves_room(&tenants) {
+            break caller;
+        }
+        sleep(look).await;
+        look = (look * 2).min(Duration::from_millis(100));
+    };
+    context.caller = Some(caller.clone());
+    let group = RouteGroup::of(&route);
+    if !caller.scopes.allows(group) {
+        return Err(Error::RouteNotAllowed { group: group.as_str() });
+    }
+    line.session = app.admission.session_of_batch(&caller, &work.batch).await?;
+    if let Some(found) = line.target.as_ref().and_then(|_| app.pools.find(&work.batch.model)) {
+        app.admission.open_service_pool(&found.pool.label).await;
+    }
+    let text = work.input.read(slot.line.start, slot.line.bytes).await?;
+    let body = text.slice_ref(input::request_in(&text).ok_or(Error::Internal)?);
+    context.batch = Some(Arc::new(line));
+    api::batches::serve_line(app, route, (work.headers.clone(), body), context).await
+}
+
+fn after_reply(response: &Response<Body>) -> Next {
+    let is_final = response.headers().get("x-should-retry").is_some_and(|said| said == "false");
+    match response.status() {
+        StatusCode::TOO_MANY_REQUESTS => {
+            let said = response.headers().get(RETRY_AFTER).and_then(|said| said.to_str().ok()?.parse().ok());
+            Next::Wait(said.map_or(AGAIN, |seconds: u64| Duration::from_secs(seconds.max(1))))
+        }
+        status if status.is_server_error() && !is_final => Next::Failed,
+        _ => Next::Keep,
+    }
+}
+
+fn after_error(error: &Error) -> Next {
+    match error {
+        Error::Refused(
+            Refusal::SessionEnded { .. }
+            | Refusal::Tenant { dimension: Dimension::Quota(_), .. }
+            | Refusal::NeverFits { dimension: Dimension::Quota(_), .. },
+        )
+        | Error::Payer(PayerError::PersonRefused | PayerError::NotMember)
+        | Error::BatchesUnavailable { .. }
+        | Error::UpstreamKey
+        | Error::UpstreamWithoutCredit => Next::Pause(error.to_string()),
+        Error::BadKey => Next::Pause("its API key is suspended, revoked or expired".to_owned()),
+        Error::Refused(Refusal::Unavailable { .. }) => Next::NoLeader,
+        Error::Refused(Refusal::QueueTimeout { .. }) => Next::Wait(Duration::ZERO),
+        Error::UpstreamClosed => Next::Failed,
+        Error::UpstreamUnreachable
+        | Error::UpstreamToken
+        | Error::UpstreamProject
+        | Error::NoSupplier { .. }
+        | Error::RulesUnavailable
+        | Error::Payer(PayerError::StoresDown) => Next::Wait(AGAIN),
+        other => other.retry_after().map_or(Next::Keep, Next::Wait),
+    }
+}
+
+/// One line of the worker asks again now and then; the others wait for it.
+async fn pause(slot: &Slot, why: String) {
+    slot.work.pause(why);
+    let held = slot.state().probe.take();
+    let probe = match held {
+        Some(probe) => probe,
+        None => slot.work.probe.clone().lock_owned().await,
+    };
+    if slot.work.state().is_paused {
+        slot.state().probe = Some(probe);
+        sleep(AGAIN).await;
+    }
+}
+
+async fn result(slot: &Slot, context: &RequestContext, response: Response<Body>) -> Outcome {
+    let (mut status, id) = (response.status(), context.arrival.id);
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_else(|_| {
+        status = StatusCode::BAD_GATEWAY;
+        envelope::text(&Error::UpstreamCut, context.family, id).into()
+    });
+    let (booked, bytes) = (slot.state().totals, slot.line.bytes);
+    let totals = match status.is_success() {
+        true => Totals { answered: 1, bytes, answered_bytes: bytes, ..booked },
+        false => Totals { failed: 1, bytes, cost: booked.cost, ..Totals::default() },
+    };
+    let text = results::of_reply(slot.work.batch.dialect, status.as_u16(), id, &body);
+    Outcome::Result(Box::new(LineResult { number: slot.line.number, totals, text }))
+}
+
+/// One try of a line, as the pipeline sees it.
+#[derive(Debug)]
+struct Line {
+    slot: Arc<Slot>,
+    service: Arc<Service>,
+    session: Option<Session>,
+    /// The target whose batch service is to answer it.
+    target: Option<Arc<Target>>,
+    is_unanswered: Arc<AtomicBool>,
+}
+
+impl Line {
+    /// Sees to it that no line is called for a third time, nor by a worker that the others may have taken for dead.
+    async fn may_send(&self) -> bool {
+        let (slot, work) = (&self.slot, &self.slot.work);
+        if work.closing.is_cancelled() || !work.state().is_confirmed() || !slot.enter(Stage::Running) {
+            return false;
+        }
+        if slot.line.was_lost && !slot.state().is_noted {
+            let noted = work.shared.store.note_sent(work.batch.id, work.number, slot.line.number).await;
+            slot.state().is_noted = noted.unwrap_or(false);
+            return slot.state().is_noted;
+        }
+        true
+    }
+}
+
+impl BatchLine for Line {
+    fn session(&self) -> Option<Session> {
+        self.session.clone()
+    }
+
+    fn service(&self) -> Option<&Arc<Target>> {
+        self.target.as_ref()
+    }
+
+    fn before_call<'a>(
+        &'a self,
+        path: &'a str,
+        body: &'a Pieces,
+    ) -> BoxFuture<'a, Result<Option<Response<Bytes>>, Error>> {
+        Box::pin(async move {
+            self.slot.work.resume();
+            self.slot.state().probe = None;
+            let Some(target) = &self.target else {
+                return self.may_send().await.then_some(None).ok_or(Error::Draining);
+            };
+            let answer = self.service.answer(&self.slot, target, (path, body.joined())).await;
+            self.is_unanswered.store(answer.is_none(), Ordering::Relaxed);
+            self.slot.enter(Stage::Running);
+            answer.map(Some).ok_or(Error::Draining)
+        })
+    }
+
+    fn booked(&self, booking: &Booking<'_>) {
+        let Booking { usage, cost_nano_usd: cost, price, cache_write_percent, took_us } = *booking;
+        let costs_as = |billed_as| {
+            let of = |usage: Usage| price.charge(Usage { billed_as, ..usage }, cache_write_percent).cost_nano_usd;
+            let Usage { prompt, cached, cache_written, cache_written_long, repeated_at_percent, .. } = usage;
+            let prompts = of(Usage {
+                prompt,
+                cached,
+                cache_written,
+                cache_written_long,
+                repeated_at_percent,
+                ..Usage::default()
+            });
+            Costs { prompts, answers: of(usage).saturating_sub(prompts) }
+        };
+        let is_served = self.target.is_some();
+        let mut state = self.slot.state();
+        // Calls that failed before count in its cost alone.
+        state.totals = Totals {
+            cost: state.totals.cost.saturating_add(cost),
+            served: is_served.into(),
+            input_tokens: usage.prompt,
+            cached_tokens: usage.cached,
+            output_tokens: usage.completion,
+            reasoning_tokens: usage.reasoning,
+            took_us: if is_served { 0 } else { took_us },
+            here: costs_as(if is_served { BilledAs::Standard } else { usage.billed_as }),
+            at_service: costs_as(BilledAs::Batch),
+            ..Totals::default()
+        };
+    }
+}

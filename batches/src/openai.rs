@@ -1,0 +1,116 @@
+//! `/v1/batches`. Source: `resources/batches.py` and `types/batch.py` of OpenAI's Python SDK 3.76.
+
+use crate::asked::{Asked, list, reply};
+use crate::input::{self, InputReader};
+use crate::pieces::PIECE;
+use crate::shared::{SECOND_US, WINDOW_US_MAX, database_fails, now};
+use crate::{create, files};
+use axum::body::Body;
+use engine::body::large;
+use engine::error::{Error, short};
+use futures_util::TryStreamExt;
+use http::Response;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use store::batches::{Batch, Dialect, Ending, Terms};
+
+const BODY_MAX: usize = 64 << 10;
+
+#[derive(Deserialize)]
+struct Wanted {
+    input_file_id: String,
+    endpoint: String,
+    completion_window: Option<String>,
+    metadata: Option<BTreeMap<String, String>>,
+    output_expires_after: Option<Expiry>,
+}
+
+#[derive(Deserialize)]
+struct Expiry {
+    seconds: u64,
+}
+
+pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
+    let shared = &asked.shared;
+    let chunks: Vec<_> =
+        large(&shared.app.bodies, BODY_MAX, (&asked.head.headers, body), Arc::default())?.try_collect().await?;
+    let wanted: Wanted = serde_json::from_slice(&chunks.concat())
+        .map_err(|cause| Error::Invalid { message: short(&cause.to_string()), param: None })?;
+    let route = input::route(&wanted.endpoint).ok_or_else(|| {
+        let known = "/v1/chat/completions, /v1/responses, /v1/embeddings, or another route that takes and gives JSON";
+        Error::invalid("endpoint", format!("`endpoint` must be {known}"))
+    })?;
+    let window = wanted.completion_window.unwrap_or_else(|| "24h".to_owned());
+    let window_us = humantime::parse_duration(&window).ok().and_then(|window| u64::try_from(window.as_micros()).ok());
+    let window_us = window_us.filter(|us| (SECOND_US..=WINDOW_US_MAX).contains(us)).ok_or_else(|| {
+        Error::invalid("completion_window", "`completion_window` must be a time of up to 7 days, as `24h` or `30m`")
+    })?;
+    let is_short = |(name, value): (&String, &String)| name.chars().count() <= 64 && value.chars().count() <= 512;
+    if wanted.metadata.as_ref().is_some_and(|notes| notes.len() > 16 || !notes.iter().all(is_short)) {
+        return Err(Error::invalid(
+            "metadata",
+            "`metadata` has 16 texts at the most, of 512 characters under names of 64",
+        ));
+    }
+    let seconds = wanted.output_expires_after.map(|expiry| expiry.seconds);
+    let results_kept_us = files::kept_us(asked, "output_expires_after", seconds)?;
+    let file = files::find(asked, &wanted.input_file_id).await?;
+    if file.purpose != files::INPUT {
+        return Err(Error::invalid("input_file_id", "this file has the results of a batch, and no requests"));
+    }
+    let mut reader = InputReader::new(Dialect::Openai, &wanted.endpoint, shared.app.bodies.bytes_max);
+    let terms =
+        Terms { endpoint: wanted.endpoint, window, metadata: wanted.metadata, results_kept_us, ..Terms::default() };
+    let batch = create::begin(asked, Dialect::Openai, &route, terms, window_us).await?;
+    for number in 0..file.bytes.div_ceil(PIECE as u64) {
+        if !reader.is_over() {
+            reader = create::feed(reader, shared.pieces.get(file.id, number).await?).await?;
+        }
+    }
+    let input = create::checked(asked, reader).await?;
+    Ok(reply(&shown(&create::complete(asked, batch, file.id, input).await?)))
+}
+
+pub(crate) async fn all(asked: &Asked) -> Result<Response<Body>, Error> {
+    let page = asked.page("after", Batch::id_of, [20, 100])?;
+    let found = asked.shared.store.batches(Some((asked.owner, Dialect::Openai)), page, now()).await;
+    Ok(list(found.map_err(database_fails)?.iter().map(shown).collect(), page, false))
+}
+
+pub(crate) async fn one(asked: &Asked) -> Result<Response<Body>, Error> {
+    Ok(reply(&shown(&asked.batch(Dialect::Openai).await?)))
+}
+
+pub(crate) async fn cancel(asked: &Asked) -> Result<Response<Body>, Error> {
+    Ok(reply(&shown(&asked.cancel(Dialect::Openai).await?)))
+}
+
+fn shown(batch: &Batch) -> Value {
+    let (terms, progress, totals, status) = (&batch.terms, &batch.progress, &batch.progress.totals, batch.status());
+    let seconds = |at: Option<u64>| at.map(|at| at / SECOND_US);
+    let ended_as = |this: &str| seconds(progress.ended_at.filter(|_| status == this));
+    let cancelling_at = progress.ending.filter(|(why, _)| *why == Ending::Cancelled).map(|(_, at)| at);
+    // What did not run is in the file of errors.
+    let failed = if progress.ended_at.is_some() { terms.lines - totals.answered } else { totals.failed };
+    let errors = (!progress.problems.is_empty()).then(|| json!({ "object": "list", "data": progress.problems }));
+    let usage = json!({
+        "input_tokens": totals.input_tokens, "input_tokens_details": { "cached_tokens": totals.cached_tokens },
+        "output_tokens": totals.output_tokens, "output_tokens_details": { "reasoning_tokens": totals.reasoning_tokens },
+        "total_tokens": totals.input_tokens.saturating_add(totals.output_tokens),
+    });
+    json!({
+        "id": batch.name(), "object": "batch", "endpoint": terms.endpoint, "model": batch.model, "status": status,
+        "completion_window": terms.window, "metadata": terms.metadata, "errors": errors, "usage": usage,
+        "input_file_id": files::name(batch.input_file),
+        "output_file_id": progress.output_file.map(files::name), "error_file_id": progress.error_file.map(files::name),
+        "created_at": batch.created_at / SECOND_US, "expires_at": terms.expires_at / SECOND_US,
+        "in_progress_at": seconds((terms.lines > 0).then_some(batch.created_at)),
+        "finalizing_at": seconds(progress.finalizing_at), "cancelling_at": seconds(cancelling_at),
+        "completed_at": ended_as("completed"), "failed_at": ended_as("failed"),
+        "expired_at": ended_as("expired"), "cancelled_at": ended_as("cancelled"),
+        "request_counts": { "total": terms.lines, "completed": totals.answered, "failed": failed },
+        "tokligence": batch.details(),
+    })
+}

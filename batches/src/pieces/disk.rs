@@ -1,0 +1,77 @@
+//! The pieces on this node's disk: a folder for each file, which its owner alone may read.
+
+use super::Listing;
+use bytes::Bytes;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use store::batches::Id;
+use store::identity::parse_id;
+
+#[derive(Debug)]
+pub(super) struct Disk(pub(super) PathBuf);
+
+impl Disk {
+    /// It survives a loss of power when this returns.
+    pub(super) async fn write(&self, file: Id, number: u64, packed: Bytes) -> io::Result<()> {
+        let (root, folder) = (self.0.clone(), self.folder(file));
+        blocking(move || {
+            let is_new = !folder.exists();
+            DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+            let temporary = folder.join(format!("{number}.tmp"));
+            let mut written =
+                OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+            written.write_all(&packed)?;
+            written.sync_all()?;
+            fs::rename(temporary, folder.join(number.to_string()))?;
+            let changed =
+                if is_new { folder.ancestors().take_while(|above| above.starts_with(&root)).count() + 1 } else { 1 };
+            let mut folders = folder.ancestors().take(changed).filter(|folder| !folder.as_os_str().is_empty());
+            folders.try_for_each(|folder| File::open(folder)?.sync_all())
+        })
+        .await
+    }
+
+    pub(super) async fn read(&self, file: Id, number: u64) -> io::Result<Vec<u8>> {
+        tokio::fs::read(self.folder(file).join(number.to_string())).await
+    }
+
+    pub(super) async fn remove(&self, file: Id) -> io::Result<()> {
+        match tokio::fs::remove_dir_all(self.folder(file)).await {
+            Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(cause),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn files(&self) -> io::Result<Vec<Id>> {
+        let root = self.0.clone();
+        blocking(move || names(&root, parse_id)).await
+    }
+
+    pub(super) async fn listing(&self) -> io::Result<Listing> {
+        let root = self.0.clone();
+        blocking(move || {
+            let pieces = |file: Id| Ok((file, names(&root.join(hex::encode(file)), |name| name.parse().ok())?));
+            names::<_, Vec<_>>(&root, parse_id)?.into_iter().map(pieces).collect()
+        })
+        .await
+    }
+
+    fn folder(&self, file: Id) -> PathBuf {
+        self.0.join(hex::encode(file))
+    }
+}
+
+/// What the names in a folder say; nothing where there is no folder.
+fn names<T, C: FromIterator<T> + Default>(folder: &Path, read: impl Fn(&str) -> Option<T>) -> io::Result<C> {
+    match fs::read_dir(folder) {
+        Ok(entries) => Ok(entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?)).collect()),
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(C::default()),
+        Err(cause) => Err(cause),
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}

@@ -1,0 +1,98 @@
+//! What nodes ask each other about files, over the exchange of settings. An answer is a setting with the name of its question.
+
+use super::{Listing, Pieces};
+use engine::batch_line::ASKED;
+use futures_util::future::BoxFuture;
+use raft::{KnownSetting, Setting, SettingsMessage, Version};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use store::batches::Id;
+use store::identity::parse_id;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Question {
+    /// To keep a piece.
+    Put(Id, u64),
+    Get(Id, u64),
+    Remove(Id),
+    /// Which pieces it has.
+    List,
+    /// To look for batches now.
+    Look,
+    /// Nothing.
+    Present,
+}
+
+impl Question {
+    fn name(self) -> String {
+        match self {
+            Self::Put(file, number) => format!("{ASKED}put/{}/{number}", hex::encode(file)),
+            Self::Get(file, number) => format!("{ASKED}get/{}/{number}", hex::encode(file)),
+            Self::Remove(file) => format!("{ASKED}remove/{}", hex::encode(file)),
+            Self::List => format!("{ASKED}list"),
+            Self::Look => format!("{ASKED}look"),
+            Self::Present => format!("{ASKED}present"),
+        }
+    }
+
+    fn of(name: &str) -> Option<Self> {
+        Some(match name.strip_prefix(ASKED)?.split('/').collect::<Vec<_>>()[..] {
+            ["put", file, number] => Self::Put(parse_id(file)?, number.parse().ok()?),
+            ["get", file, number] => Self::Get(parse_id(file)?, number.parse().ok()?),
+            ["remove", file] => Self::Remove(parse_id(file)?),
+            ["list"] => Self::List,
+            ["look"] => Self::Look,
+            ["present"] => Self::Present,
+            _ => return None,
+        })
+    }
+
+    fn within(self) -> Duration {
+        Duration::from_secs(if matches!(self, Self::Put(..) | Self::Get(..) | Self::List) { 10 } else { 2 })
+    }
+}
+
+impl Pieces {
+    /// What a node answers; nothing where it does not, or cannot do it.
+    pub(super) async fn ask(&self, node: u64, question: Question, body: Vec<u8>) -> Option<Vec<u8>> {
+        let (name, version) = (question.name(), Version::default());
+        let given = Vec::from_iter((!body.is_empty()).then(|| Setting { name: name.clone(), version, body }));
+        let known = vec![KnownSetting { name: name.clone(), version, is_overruled: false }];
+        let answer = self.group.exchange(node, SettingsMessage { given, known }, question.within()).await;
+        let answer = answer.inspect_err(|why| tracing::debug!(node, why, name, "a node does not answer about files"));
+        answer.ok()?.given.into_iter().find(|given| given.name == name).map(|given| given.body)
+    }
+
+    async fn answer(&self, question: Question, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
+        match question {
+            Question::Put(file, number) => self.disk.write(file, number, body.into()).await?,
+            Question::Get(file, number) => return self.disk.read(file, number).await,
+            Question::Remove(file) => self.disk.remove(file).await?,
+            Question::List => {
+                let listed = self.disk.listing().await?.into_iter().map(|(file, pieces)| (hex::encode(file), pieces));
+                return Ok(serde_json::to_vec(&listed.collect::<Vec<_>>())?);
+            }
+            Question::Look => self.news.notify_one(),
+            Question::Present => {}
+        }
+        Ok(Vec::new())
+    }
+}
+
+impl raft::Settings for Pieces {
+    fn take_up(&self, mut message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+        Box::pin(async move {
+            let name = message.known.pop().map(|known| known.name).unwrap_or_default();
+            let question = Question::of(&name).ok_or("this node does not know that question")?;
+            let body = message.given.pop().map(|given| given.body).unwrap_or_default();
+            let body = self.answer(question, body).await.map_err(|cause| cause.to_string())?;
+            Ok(SettingsMessage { given: vec![Setting { name, version: Version::default(), body }], known: Vec::new() })
+        })
+    }
+}
+
+/// Reads the answer to [`Question::List`].
+pub(super) fn listing(said: &[u8]) -> Listing {
+    let listed: Vec<(String, BTreeSet<u64>)> = serde_json::from_slice(said).unwrap_or_default();
+    listed.into_iter().filter_map(|(file, pieces)| Some((parse_id(&file)?, pieces))).collect()
+}

@@ -1,0 +1,151 @@
+//! What stands of each line in the files of results, and the writing of these files, in the order of the lines.
+//!
+//! Source: developers.openai.com, guide "Batch API"; `types/messages/message_batch_result.py` of Anthropic's Python SDK.
+
+use crate::content::Writer;
+use crate::shared::{Shared, database_fails, now};
+use crate::{anthropic, files};
+use engine::error::{Error, short};
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use store::batches::{Batch, Dialect, Ending, StoredResult, Written};
+use store::usage::RequestId;
+
+const LOST: &str =
+    "A node died with this request, and another one while it was sent again. It is not sent a third time.";
+
+/// The members of a result behind its ids.
+pub(crate) fn of_reply(dialect: Dialect, status: u16, request: RequestId, body: &[u8]) -> Vec<u8> {
+    let is_json = std::str::from_utf8(body).is_ok_and(|body| serde_json::from_str::<IgnoredAny>(body).is_ok());
+    let body = match is_json {
+        true => in_one_line(body),
+        false => {
+            let error = json!({ "type": "api_error", "message": short(&String::from_utf8_lossy(body)) });
+            json!({ "type": "error", "error": error }).to_string().into_bytes()
+        }
+    };
+    let (before, behind) = match dialect {
+        Dialect::Openai => {
+            (format!(r#""response":{{"status_code":{status},"request_id":"{request}","body":"#), r#"},"error":null"#)
+        }
+        Dialect::Anthropic if (200..300).contains(&status) => {
+            (r#""result":{"type":"succeeded","message":"#.to_owned(), "}")
+        }
+        Dialect::Anthropic => (r#""result":{"type":"errored","error":"#.to_owned(), "}"),
+    };
+    [before.as_bytes(), &body, behind.as_bytes()].concat()
+}
+
+/// JSON without its line breaks: within texts they are escaped.
+pub(crate) fn in_one_line(json: &[u8]) -> Vec<u8> {
+    json.iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect()
+}
+
+/// The same of a line without a reply: it was lost, or did not run.
+fn without_reply(batch: &Batch, is_lost: bool) -> Vec<u8> {
+    let why = batch.progress.ending.map(|(why, _)| why).filter(|_| !is_lost);
+    let (code, message) = match why {
+        None => ("request_lost", LOST),
+        Some(Ending::Cancelled) => ("batch_cancelled", "This request was not executed: its batch was cancelled."),
+        Some(Ending::Expired) => {
+            ("batch_expired", "This request could not be executed before the completion window expired.")
+        }
+        Some(Ending::Failed) => {
+            batch.progress.problems.first().map_or(("batch_failed", ""), |problem| (&*problem.code, &*problem.message))
+        }
+    };
+    let errored = |kind: &str| json!({ "type": "errored", "error": { "type": "error", "error": { "type": kind, "message": message } } });
+    let result: Value = match (batch.dialect, why) {
+        (Dialect::Openai, _) => {
+            return format!(r#""response":null,"error":{}"#, json!({ "code": code, "message": message })).into_bytes();
+        }
+        (_, Some(Ending::Cancelled)) => json!({ "type": "canceled" }),
+        (_, Some(Ending::Expired)) => json!({ "type": "expired" }),
+        (_, Some(Ending::Failed)) => errored("billing_error"),
+        (_, None) => errored("api_error"),
+    };
+    format!(r#""result":{result}"#).into_bytes()
+}
+
+/// A whole line, and whether it belongs in the file of errors. Anthropic has one file.
+fn line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
+    let StoredResult { number, custom_id, written } = result;
+    let is_error = !matches!(written, Written::Answer(_)) && batch.dialect == Dialect::Openai;
+    let rest = match written {
+        Written::Answer(text) | Written::Error(text) => text,
+        other => without_reply(batch, other == Written::Lost),
+    };
+    let ids = match batch.dialect {
+        Dialect::Openai => {
+            format!(r#"{{"id":"batch_req_{}{number:05}","custom_id":{custom_id},"#, hex::encode(batch.id))
+        }
+        Dialect::Anthropic => format!(r#"{{"custom_id":{custom_id},"#),
+    };
+    ([ids.as_bytes(), &rest, b"}\n"].concat(), is_error)
+}
+
+/// Writes the files of a batch of which no line runs any more, and ends it. Of two nodes that do so at once, one's files count.
+pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> Result<(), Error> {
+    let (mut writers, mut next): ([Option<Writer>; 2], u64) = ([None, None], 0);
+    while next < batch.terms.lines {
+        let results = shared.store.results(batch.id, next).await.map_err(database_fails)?;
+        // Another node has ended it.
+        let Some(last) = results.last() else { return Ok(()) };
+        next = last.number + 1;
+        for result in results {
+            let (text, is_error) = line(batch, result);
+            let writer = match &mut writers[usize::from(is_error)] {
+                Some(writer) => writer,
+                none => none.insert(Writer::begin(shared, batch.owner, batch.key_id).await?),
+            };
+            writer.add(&text).await?;
+        }
+    }
+    let ended_at = now();
+    for (writer, name) in writers.iter_mut().zip(["output", "error"]) {
+        let Some(writer) = writer else { continue };
+        writer.flush().await?;
+        let file = &mut writer.file;
+        file.purpose = if batch.dialect == Dialect::Openai { files::OUTPUT } else { anthropic::PURPOSE }.to_owned();
+        file.filename = format!("{}_{name}.jsonl", batch.name());
+        file.expires_at = file.created_at + batch.terms.results_kept_us;
+    }
+    // Where the outcome of the next step is unknown, they may be the batch's.
+    let written = writers.map(|writer| writer.map(Writer::keep));
+    let is_first = shared.store.end(batch.id, &written, ended_at, ended_at + shared.retention_us()).await;
+    if is_first.map_err(database_fails)? {
+        let totals = &batch.progress.totals;
+        tracing::info!(batch = batch.name(), answered = totals.answered, failed = totals.failed, "a batch has ended");
+    } else {
+        for file in written.iter().flatten() {
+            shared.store.expire_file(file.id).await.map_err(database_fails)?;
+        }
+    }
+    shared.sweep.notify_one();
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_result_is_one_line_of_json_whatever_the_reply_was() {
+        for dialect in [Dialect::Openai, Dialect::Anthropic] {
+            let mut batch = Batch { dialect, ..Batch::default() };
+            batch.progress.close(Ending::Expired, 1);
+            let reply = |status, body: &[u8]| of_reply(dialect, status, RequestId([1; 16]), body);
+            for written in [
+                Written::Answer(reply(200, b"{\r\n  \"text\": \"a\\nb\"\n}\n")),
+                Written::Error(reply(502, b"<html>\n\"bad\" \xff gateway")),
+                Written::Lost,
+                Written::Nothing,
+            ] {
+                let (text, _) = line(&batch, StoredResult { number: 0, custom_id: r#""a\"b""#.to_owned(), written });
+                assert_eq!(memchr::memchr(b'\n', &text), Some(text.len() - 1));
+                assert_eq!(serde_json::from_slice::<Value>(&text).unwrap()["custom_id"], "a\"b");
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The routes of files and batches, under the same base addresses as the other routes of their dialects.
+
+use crate::asked::Asked;
+use crate::shared::Shared;
+use crate::{anthropic, files, openai};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Request, State};
+use axum::routing::{MethodFilter, on};
+use dialects::Family;
+use engine::error::Error;
+use futures_util::future::BoxFuture;
+use http::Response;
+use std::sync::Arc;
+
+type Handler = for<'a> fn(&'a Asked, Body) -> BoxFuture<'a, Result<Response<Body>, Error>>;
+type Row = (MethodFilter, &'static str, Handler);
+
+const OPENAI: [Row; 9] = [
+    (MethodFilter::POST, "/files", |asked, body| Box::pin(files::upload(asked, body))),
+    (MethodFilter::GET, "/files", |asked, _| Box::pin(files::all(asked))),
+    (MethodFilter::GET, "/files/{id}", |asked, _| Box::pin(files::one(asked))),
+    (MethodFilter::DELETE, "/files/{id}", |asked, _| Box::pin(files::delete(asked))),
+    (MethodFilter::GET, "/files/{id}/content", |asked, _| Box::pin(files::content(asked))),
+    (MethodFilter::POST, "/batches", |asked, body| Box::pin(openai::create(asked, body))),
+    (MethodFilter::GET, "/batches", |asked, _| Box::pin(openai::all(asked))),
+    (MethodFilter::GET, "/batches/{id}", |asked, _| Box::pin(openai::one(asked))),
+    (MethodFilter::POST, "/batches/{id}/cancel", |asked, _| Box::pin(openai::cancel(asked))),
+];
+
+const ANTHROPIC: [Row; 6] = [
+    (MethodFilter::POST, "/messages/batches", |asked, body| Box::pin(anthropic::create(asked, body))),
+    (MethodFilter::GET, "/messages/batches", |asked, _| Box::pin(anthropic::all(asked))),
+    (MethodFilter::GET, "/messages/batches/{id}", |asked, _| Box::pin(anthropic::one(asked))),
+    (MethodFilter::DELETE, "/messages/batches/{id}", |asked, _| Box::pin(anthropic::delete(asked))),
+    (MethodFilter::POST, "/messages/batches/{id}/cancel", |asked, _| Box::pin(anthropic::cancel(asked))),
+    (MethodFilter::GET, "/messages/batches/{id}/results", |asked, _| Box::pin(anthropic::results(asked))),
+];
+
+pub(crate) fn router(shared: Arc<Shared>) -> Router {
+    let dialects: [(Family, &[&str], &[Row]); 2] = [
+        (Family::Openai, &["/v1", "", "/v1/v1"], &OPENAI),
+        (Family::Anthropic, &["/v1", "", "/v1/v1", "/anthropic/v1", "/anthropic", "/anthropic/v1/v1"], &ANTHROPIC),
+    ];
+    let mut table = Router::new();
+    for (family, bases, rows) in dialects {
+        for (base, &(method, path, handler)) in bases.iter().flat_map(|base| rows.iter().map(move |row| (base, row))) {
+            let handler = move |State(shared), id: Result<Path<String>, PathRejection>, request| {
+                serve(shared, (family, handler), id.map(|Path(id)| id).unwrap_or_default(), request)
+            };
+            table = table.route(&[base, path].concat(), on(method, handler));
+        }
+    }
+    let wrong = |State(shared): State<Arc<Shared>>, request| api::batches::wrong_method(shared.app.clone(), request);
+    table.method_not_allowed_fallback(wrong).with_state(shared)
+}
+
+async fn serve(
+    shared: Arc<Shared>,
+    (family, handler): (Family, Handler),
+    id: String,
+    request: Request,
+) -> Response<Body> {
+    let app = shared.app.clone();
+    let mut context = api::batches::context(&app, &request, family);
+    // It asks no model, so that it is none of the refusals that operators look for.
+    context.is_probe = true;
+    let (head, body) = request.into_parts();
+    let caller = api::batches::caller(&app, &head, context.arrival.client).await;
+    context.caller = caller.as_ref().ok().cloned();
+    let began_us = base::clock::boot_us();
+    let outcome = match caller.and_then(|caller| Asked::new(shared, caller, head, id)) {
+        Ok(asked) => handler(&asked, body).await,
+        Err(error) => Err(error),
+    };
+    context.outside_us += base::clock::boot_us().saturating_sub(began_us);
+    api::batches::finish(&app, &context, outcome)
+}

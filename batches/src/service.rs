@@ -1,0 +1,236 @@
+//! Lines that a provider's batch service answers (decision 0048). Each has gone through the pipeline up to its call, and holds its money there,
+//! while those that came together are one batch at the provider. The database knows which, so that whoever has the lines next asks there, too.
+
+mod forms;
+
+use crate::input;
+use crate::shared::{HOUR_US, Shared};
+use crate::work::{Slot, Stage, Work};
+use bytes::Bytes;
+use engine::routing::Target;
+use forms::{Answers, Remote, Standing};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, WeakShared};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response};
+use ledger::model::TenantLimits;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use store::batches::{Batch, SAMPLE_LINES};
+use store::identity::Caller;
+use store::prices::{ServiceClass, price_of};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+/// Lines of one batch that one node has at a provider.
+pub(crate) const LINES_MAX: u64 = 2_000;
+
+/// A batch with a shorter window runs here.
+const WINDOW_US_MIN: u64 = 4 * HOUR_US;
+
+/// Lines go when no further one has come for so long, or after so many such times.
+const QUIET: Duration = Duration::from_secs(1);
+const WAITS_MAX: usize = 60;
+
+/// How often a provider is asked how far it is: soon at first.
+const POLL: Duration = Duration::from_millis(500);
+const POLL_MAX: Duration = Duration::from_secs(30);
+
+/// The target whose batch service is to get the lines of a new batch, if any: the model's first, where its price has a cheaper class for that.
+pub(crate) fn offer(shared: &Shared, caller: &Caller, batch: &Batch, tenants: &[TenantLimits]) -> Option<String> {
+    let found = shared.app.pools.find(&batch.model)?;
+    let target = found.pool.first();
+    let names = [&*batch.model, &found.model, &found.pool.label];
+    let price = price_of(&*shared.app.prices, names, || target.model_named(&found.model));
+    let is_cheaper = price
+        .rates
+        .iter()
+        .any(|rate| rate.class == ServiceClass::Batch && rate.input_nano_usd_per_1k < price.input_nano_usd_per_1k);
+    let is_possible = shared.config.provider_services
+        && target.may_have_batch_service()
+        && input::route(&batch.terms.endpoint)?.kind.is_none()
+        && batch.terms.expires_at - batch.created_at >= WINDOW_US_MIN
+        // Its lines would hold all requests in flight for hours; and nobody says where such a service computes.
+        && tenants.iter().all(|limits| limits.concurrent.is_none())
+        && caller.regions().is_none();
+    (is_cheaper && is_possible).then(|| target.name.to_string())
+}
+
+/// Whether what a provider has not answered has to come back now, if it takes so long here at worst. The provider has half of the window at least.
+pub(crate) fn is_time_short(batch: &Batch, now: u64, here_us: u64) -> bool {
+    let window = batch.terms.expires_at - batch.created_at;
+    now + here_us.saturating_add(HOUR_US).min(window / 2) >= batch.terms.expires_at
+}
+
+/// The target that a provider's batch of this line is no more.
+#[derive(Debug)]
+pub(crate) struct TargetGone;
+
+/// The target whose service is to answer a line; none where it runs here, as the first lines of a long batch do, for its estimate.
+pub(crate) fn target_for(slot: &Slot) -> Result<Option<Arc<Target>>, TargetGone> {
+    let (work, is_there) = (&slot.work, slot.state().remote.is_some());
+    let progress = work.progress.borrow();
+    let is_sample = slot.line.number < SAMPLE_LINES && work.batch.terms.lines > SAMPLE_LINES;
+    if !is_there && (is_sample || slot.line.remote.is_some() || progress.service_in_use().is_none()) {
+        return Ok(None);
+    }
+    let found = work.shared.app.pools.find(&work.batch.model).ok_or(TargetGone)?;
+    let is_named = |target: &&Arc<Target>| Some(&*target.name) == progress.service.as_deref();
+    let target = found.pool.targets.iter().find(is_named).filter(|target| target.may_have_batch_service());
+    target.cloned().map(Some).ok_or(TargetGone)
+}
+
+/// What one worker has at a provider.
+#[derive(Default)]
+pub(crate) struct Service {
+    gathered: Mutex<Vec<Gathered>>,
+    /// The answers of each batch there, for as long as a line waits for them.
+    awaited: Mutex<HashMap<String, WeakShared<BoxFuture<'static, Arc<Answers>>>>>,
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service").finish_non_exhaustive()
+    }
+}
+
+struct Gathered {
+    slot: Arc<Slot>,
+    path: String,
+    body: Bytes,
+    /// Dropped once the line is at the provider, or will not be.
+    _over: oneshot::Sender<()>,
+}
+
+impl Service {
+    /// The provider's answer to a line that is written for this path; none where it has none, and the line is to run here.
+    pub(crate) async fn answer(
+        self: &Arc<Self>,
+        slot: &Arc<Slot>,
+        target: &Arc<Target>,
+        (path, body): (&str, Bytes),
+    ) -> Option<Response<Bytes>> {
+        if slot.state().remote.is_none() {
+            let (over, is_over) = oneshot::channel();
+            slot.enter(Stage::Gathering);
+            self.gather(Gathered { slot: slot.clone(), path: path.to_owned(), body, _over: over }, target);
+            let _ = is_over.await;
+        }
+        let id = slot.state().remote.clone()?;
+        slot.enter(Stage::AtService);
+        let answers = {
+            let mut awaited = locked(&self.awaited);
+            awaited.get(&id).and_then(WeakShared::upgrade).unwrap_or_else(|| {
+                let answers = await_end(slot.work.clone(), target.clone(), id.clone()).boxed().shared();
+                awaited.retain(|_, known| known.upgrade().is_some());
+                awaited.extend(answers.downgrade().map(|weak| (id, weak)));
+                answers
+            })
+        };
+        let (status, body) = answers.await.get(&slot.line.number).cloned()?;
+        let mut response = Response::new(body);
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        Some(response)
+    }
+
+    fn gather(self: &Arc<Self>, line: Gathered, target: &Arc<Target>) {
+        let (work, mut gathered) = (line.slot.work.clone(), locked(&self.gathered));
+        if gathered.is_empty() {
+            tokio::spawn(self.clone().submit_all(work, target.clone()));
+        }
+        gathered.push(line);
+    }
+
+    async fn submit_all(self: Arc<Self>, work: Arc<Work>, target: Arc<Target>) {
+        let mut before = 0;
+        for _ in 0..WAITS_MAX {
+            sleep(QUIET).await;
+            if std::mem::replace(&mut before, locked(&self.gathered).len()) == before {
+                break;
+            }
+        }
+        let gathered = std::mem::take(&mut *locked(&self.gathered));
+        let mut by_path: BTreeMap<String, Vec<Gathered>> = BTreeMap::new();
+        let may_go = work.progress.borrow().service_in_use().is_some() && !work.closing.is_cancelled();
+        for line in gathered.into_iter().filter(|line| may_go && line.slot.enter(Stage::Submitting)) {
+            by_path.entry(line.path.clone()).or_default().push(line);
+        }
+        for (path, lines) in by_path {
+            submit(&work, &target, &path, lines).await;
+        }
+    }
+}
+
+async fn submit(work: &Work, target: &Target, path: &str, lines: Vec<Gathered>) {
+    let bodies: Vec<(u64, Bytes)> = lines.iter().map(|line| (line.slot.line.number, line.body.clone())).collect();
+    let id = match Remote::of(work, target).create(path, &bodies).await {
+        Ok(id) => id,
+        Err(why) => return give_up(work, &why).await,
+    };
+    tracing::info!(batch = work.batch.name(), provider = %target.name, id, lines = lines.len(), "lines are at a batch service");
+    let numbers: Vec<u64> = bodies.iter().map(|(number, _)| *number).collect();
+    while work.shared.store.note_remote(work.batch.id, &numbers, &id).await.is_err() {
+        sleep(QUIET).await;
+    }
+    lines.iter().for_each(|line| line.slot.state().remote = Some(id.clone()));
+}
+
+/// Has further lines run here.
+async fn give_up(work: &Work, why: &str) {
+    tracing::warn!(batch = work.batch.name(), why, "a provider's batch service takes no lines; they run here");
+    let why = format!("it did not take the lines ({why}), so that they run here");
+    work.progress.send_if_modified(|progress| {
+        progress.service_ended.get_or_insert_with(|| why.clone());
+        false
+    });
+    // Where the database is away, the next lines find it out again.
+    let _ = work.shared.store.change(work.batch.id, |progress| _ = progress.service_ended.get_or_insert(why)).await;
+}
+
+/// Waits for the end of a batch at a provider, and asks for that once its lines are wanted back.
+async fn await_end(work: Arc<Work>, target: Arc<Target>, id: String) -> Arc<Answers> {
+    let (remote, mut pause, mut is_cancelled) = (Remote::of(&work, &target), POLL, false);
+    let mut turns = work.progress.subscribe();
+    let is_wanted_back = |progress: &store::batches::Progress| progress.is_recalled || progress.ending.is_some();
+    loop {
+        if !is_cancelled && is_wanted_back(&turns.borrow()) {
+            is_cancelled = remote.cancel(&id).await;
+            pause = if is_cancelled { POLL } else { pause };
+        }
+        match remote.standing(&id).await {
+            Ok(Standing::Running) => {}
+            Ok(Standing::Ended(answers)) => return Arc::new(answers),
+            Ok(Standing::Failed(why)) => {
+                give_up(&work, &why).await;
+                return Arc::default();
+            }
+            Err(why) => {
+                tracing::warn!(batch = work.batch.name(), id, why, "a provider's batch service does not answer")
+            }
+        }
+        let was_wanted = is_wanted_back(&turns.borrow());
+        let news = turns.wait_for(|progress| !was_wanted && is_wanted_back(progress)).map(drop);
+        let _ = tokio::time::timeout(pause, news).await;
+        pause = (pause * 3 / 2).min(POLL_MAX);
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use store::batches::Terms;
+
+    #[test]
+    fn lines_come_back_while_they_can_still_run_here_and_never_in_the_first_half() {
+        let batch = Batch { terms: Terms { expires_at: 24 * HOUR_US, ..Terms::default() }, ..Batch::default() };
+        let back_at = |here: u64| (0..24).find(|hour| is_time_short(&batch, hour * HOUR_US, here * HOUR_US));
+        assert_eq!([0, 3, 100].map(back_at), [Some(23), Some(20), Some(12)]);
+    }
+}

@@ -1,0 +1,228 @@
+//! What is said to the batch services of OpenAI and Anthropic, and what they answer. A line goes by its number there. Sources: as for our own
+//! routes, which have the same forms.
+
+use crate::results::in_one_line;
+use crate::work::Work;
+use bytes::Bytes;
+use engine::error::short;
+use engine::routing::Target;
+use engine::upstream::{Answer, Client};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::time::Duration;
+use store::config::Dialect;
+use tokio::time::timeout;
+
+/// How long an upload may take, and how long a download may be silent.
+const WITHIN: Duration = Duration::from_secs(300);
+
+/// The largest answer that is no file.
+const ANSWER_MAX: usize = 1 << 20;
+
+const JSON: &str = "application/json";
+
+/// The answers to lines, by their numbers. A line that the provider failed or left is not among them.
+pub(super) type Answers = HashMap<u64, (StatusCode, Bytes)>;
+
+/// How a batch stands there.
+pub(super) enum Standing {
+    Running,
+    Ended(Answers),
+    /// No line has run, for this reason.
+    Failed(String),
+}
+
+/// The batch service of a target.
+pub(super) struct Remote<'a> {
+    client: &'a Client,
+    target: &'a Target,
+    /// The client's, which Anthropic's features need.
+    beta: Option<&'a HeaderValue>,
+}
+
+impl<'a> Remote<'a> {
+    pub(super) fn of(work: &'a Work, target: &'a Target) -> Self {
+        Self { client: &work.shared.app.client, target, beta: work.headers.get("anthropic-beta") }
+    }
+
+    fn is_anthropic(&self) -> bool {
+        self.target.dialect == Dialect::Anthropic
+    }
+
+    fn path(&self, rest: &str) -> String {
+        format!("{}/batches{rest}", if self.is_anthropic() { "/messages" } else { "" })
+    }
+
+    /// Makes a batch of requests to a path; gives its id.
+    pub(super) async fn create(&self, path: &str, lines: &[(u64, Bytes)]) -> Result<String, String> {
+        let written = |member: &str, between: &[u8]| {
+            let line = |(number, body): &(u64, Bytes)| {
+                [format!(r#"{{"custom_id":"{number}",{member}:"#).as_bytes(), &in_one_line(body), b"}"].concat()
+            };
+            lines.iter().map(line).collect::<Vec<_>>().join(between)
+        };
+        let body = if self.is_anthropic() {
+            [br#"{"requests":["#, &written(r#""params""#, b",")[..], b"]}"].concat()
+        } else {
+            let endpoint = format!("/v1{path}");
+            let file = self.upload(&written(&format!(r#""method":"POST","url":"{endpoint}","body""#), b"\n")).await?;
+            json!({ "input_file_id": file, "endpoint": endpoint, "completion_window": "24h" }).to_string().into_bytes()
+        };
+        id_in(&read(self.send(Method::POST, &self.path(""), Some((JSON, body))).await?).await?["id"])
+    }
+
+    async fn upload(&self, lines: &[u8]) -> Result<String, String> {
+        // No line of JSON begins as a boundary does.
+        const BEFORE: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
+            Content-Disposition: form-data; name=\"file\"; filename=\"lines.jsonl\"\r\nContent-Type: application/octet-stream\r\n\r\n";
+        let form = [BEFORE.as_bytes(), lines, b"\n\r\n--lines--\r\n"].concat();
+        id_in(
+            &read(self.send(Method::POST, "/files", Some(("multipart/form-data; boundary=lines", form))).await?)
+                .await?["id"],
+        )
+    }
+
+    /// Whether the provider has heard that it is to stop; it refuses that for one that has ended.
+    pub(super) async fn cancel(&self, id: &str) -> bool {
+        let answer = self.send(Method::POST, &self.path(&format!("/{id}/cancel")), Some((JSON, b"{}".to_vec()))).await;
+        answer
+            .is_ok_and(|answer| !answer.status().is_server_error() && answer.status() != StatusCode::TOO_MANY_REQUESTS)
+    }
+
+    pub(super) async fn standing(&self, id: &str) -> Result<Standing, String> {
+        let answer = self.send(Method::GET, &self.path(&format!("/{id}")), None).await?;
+        if answer.status() == StatusCode::NOT_FOUND {
+            return Ok(Standing::Failed("it knows their batch no more".to_owned()));
+        }
+        let batch = read(answer).await?;
+        let files = match batch[if self.is_anthropic() { "processing_status" } else { "status" }].as_str() {
+            Some("failed") => {
+                return Ok(Standing::Failed(short(batch["errors"]["data"][0]["message"].as_str().unwrap_or("failed"))));
+            }
+            Some("ended") => vec![self.path(&format!("/{id}/results"))],
+            Some("completed" | "expired" | "cancelled") => {
+                let ids = ["output_file_id", "error_file_id"].into_iter().filter_map(|file| id_in(&batch[file]).ok());
+                ids.map(|file| format!("/files/{file}/content")).collect()
+            }
+            _ => return Ok(Standing::Running),
+        };
+        let mut answers = Answers::new();
+        for file in files {
+            self.download(&file, &mut answers).await?;
+        }
+        Ok(Standing::Ended(answers))
+    }
+
+    async fn download(&self, path: &str, answers: &mut Answers) -> Result<(), String> {
+        let answer = self.send(Method::GET, path, None).await?;
+        if !answer.status().is_success() {
+            return read(answer).await.map(drop);
+        }
+        let (mut body, mut line) = (answer.into_body(), Vec::new());
+        while let Some(frame) = timeout(WITHIN, body.frame()).await.map_err(|_| "its results fell silent")? {
+            let data = frame.map_err(|_| "its results broke off")?.into_data().unwrap_or_default();
+            for part in data.split_inclusive(|byte| *byte == b'\n') {
+                if line.len() <= self.client.answer_bytes_max {
+                    line.extend_from_slice(part);
+                }
+                if part.ends_with(b"\n") {
+                    answers.extend(answer_in(&std::mem::take(&mut line)));
+                }
+            }
+        }
+        answers.extend(answer_in(&line));
+        Ok(())
+    }
+
+    async fn send(&self, method: Method, path: &str, body: Option<(&'static str, Vec<u8>)>) -> Result<Answer, String> {
+        let mut headers = HeaderMap::new();
+        headers.extend(body.as_ref().map(|(kind, _)| (CONTENT_TYPE, HeaderValue::from_static(kind))));
+        if let Some(beta) = self.beta.filter(|_| self.is_anthropic()) {
+            headers.insert("anthropic-beta", beta.clone());
+        }
+        let asked =
+            self.client.ask_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
+        timeout(WITHIN, asked).await.map_err(|_| "no answer in time".to_owned())?
+    }
+}
+
+async fn read(answer: Answer) -> Result<Value, String> {
+    let status = answer.status();
+    let body = timeout(WITHIN, Limited::new(answer.into_body(), ANSWER_MAX).collect()).await;
+    let body = body.ok().and_then(Result::ok).ok_or("its answer broke off")?.to_bytes();
+    let said: Value = serde_json::from_slice(&body).unwrap_or_default();
+    if status.is_success() {
+        return Ok(said);
+    }
+    let message = said["error"]["message"].as_str().map(|message| format!(": {}", short(message)));
+    Err(format!("status {}{}", status.as_u16(), message.unwrap_or_default()))
+}
+
+/// An id that can stand in a path.
+fn id_in(said: &Value) -> Result<String, String> {
+    let is_plain =
+        |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    said.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "its answer has no id".to_owned())
+}
+
+/// The answer in a line of results, or the refusal of a request that is wrong.
+fn answer_in(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
+    #[derive(Deserialize)]
+    struct Line<'a> {
+        custom_id: String,
+        #[serde(borrow, alias = "result")]
+        response: Reply<'a>,
+    }
+    #[derive(Deserialize)]
+    struct Reply<'a> {
+        status_code: Option<u16>,
+        #[serde(borrow, alias = "message")]
+        body: Option<&'a RawValue>,
+        #[serde(borrow)]
+        error: Option<&'a RawValue>,
+    }
+    let Line { custom_id, response } = serde_json::from_slice(line).ok()?;
+    let is_wrong = |error: &RawValue| {
+        serde_json::from_str::<Value>(error.get()).is_ok_and(|said| said["error"]["type"] == "invalid_request_error")
+    };
+    let (status, body) = match response {
+        Reply { status_code: Some(status @ (200 | 400 | 413 | 422)), body: Some(body), .. } => (status, body),
+        Reply { status_code: None, body: Some(body), .. } => (200, body),
+        Reply { status_code: None, error: Some(error), .. } if is_wrong(error) => (400, error),
+        _ => return None,
+    };
+    Some((custom_id.parse().ok()?, (StatusCode::from_u16(status).ok()?, Bytes::copy_from_slice(body.get().as_bytes()))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_and_refusals_of_wrong_requests_count_and_all_else_runs_here() {
+        let wrong = r#"{"type":"error","error":{"type":"invalid_request_error","message":"no"}}"#;
+        let errored = format!(r#""result":{{"type":"errored","error":{wrong}}}"#);
+        for (rest, expected) in [
+            (
+                r#""response":{"status_code":200,"request_id":"r","body":{"a":1}},"error":null"#,
+                Some((200, r#"{"a":1}"#)),
+            ),
+            (r#""response":{"status_code":400,"body":{"error":{}}},"error":null"#, Some((400, r#"{"error":{}}"#))),
+            (r#""response":{"status_code":500,"body":{"error":{}}},"error":null"#, None),
+            (r#""response":null,"error":{"code":"batch_expired","message":"late"}"#, None),
+            (r#""result":{"type":"succeeded","message":{"a":1}}"#, Some((200, r#"{"a":1}"#))),
+            (&errored, Some((400, wrong))),
+            (r#""result":{"type":"errored","error":{"type":"error","error":{"type":"overloaded_error"}}}"#, None),
+            (r#""result":{"type":"canceled"}"#, None),
+        ] {
+            let found = answer_in(format!(r#"{{"id":"x","custom_id":"7",{rest}}}"#).as_bytes());
+            let found = found.as_ref().map(|(number, (status, body))| (*number, status.as_u16(), &body[..]));
+            assert_eq!(found, expected.map(|(status, body)| (7, status, body.as_bytes())), "{rest}");
+        }
+    }
+}

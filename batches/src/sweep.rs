@@ -1,0 +1,83 @@
+//! Removes files and batches that have ended, and gives pieces a second place again when a node is gone.
+
+use crate::shared::{DAY_US, Shared, WINDOW_US_MAX, database_fails, now};
+use engine::error::Error;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use store::batches::Id;
+
+const EVERY: Duration = Duration::from_secs(15);
+
+/// In one of so many rounds, all is looked at.
+const THOROUGH: u64 = 240;
+
+/// Files that the database is asked about at once.
+const ASKED_MAX: usize = 512;
+
+pub(crate) async fn run(shared: &Shared) {
+    // The other nodes that answered in the round before, and those among which every piece has its second place.
+    let (mut before, mut mended) = (BTreeSet::new(), BTreeSet::new());
+    for round in 0_u64.. {
+        let is_thorough = round % THOROUGH == 0;
+        if let Err(cause) = purge(shared, is_thorough).await {
+            tracing::debug!(%cause, "files that have ended are purged later");
+        } else if !shared.pieces.files_here().await.is_empty() {
+            let present = shared.pieces.present().await;
+            // A node that only restarts is back by the next round.
+            let is_due = present == before && !present.is_empty() && (present != mended || is_thorough);
+            if is_due && drop_purged(shared).await.is_ok() && shared.pieces.mend().await {
+                mended.clone_from(&present);
+            }
+            if present != before {
+                mended.clear();
+            }
+            before = present;
+        }
+        let _ = tokio::time::timeout(EVERY, shared.sweep.notified()).await;
+    }
+}
+
+async fn purge(shared: &Shared, is_thorough: bool) -> Result<(), Error> {
+    if shared.app.identity.database_is_down() {
+        return Err(Error::BatchesUnavailable { why: "the database does not answer" });
+    }
+    loop {
+        let ended = shared.store.files_to_purge(now()).await.map_err(database_fails)?;
+        if ended.is_empty() {
+            break;
+        }
+        for (file, bytes) in ended {
+            shared.pieces.purge(file, bytes).await?;
+            shared.store.note_purged(file, now()).await.map_err(database_fails)?;
+        }
+    }
+    if is_thorough {
+        drop_purged(shared).await?;
+        shared.store.forget_batches(now()).await.map_err(database_fails)?;
+        shared.store.forget_files(now().saturating_sub(life_us(shared))).await.map_err(database_fails)?;
+    }
+    Ok(())
+}
+
+/// Removes what was purged while this node did not hear of it, and what is older than any file gets.
+async fn drop_purged(shared: &Shared) -> Result<(), Error> {
+    let here = shared.pieces.files_here().await;
+    let mut gone: Vec<Id> = here.iter().copied().filter(|file| made_at(file) + life_us(shared) < now()).collect();
+    for files in here.chunks(ASKED_MAX) {
+        gone.extend(shared.store.purged_among(files).await.map_err(database_fails)?);
+    }
+    for file in gone {
+        shared.pieces.remove_here(file).await;
+    }
+    Ok(())
+}
+
+/// No file is needed for longer: a batch may begin on its last day.
+fn life_us(shared: &Shared) -> u64 {
+    shared.retention_us() + WINDOW_US_MAX + DAY_US
+}
+
+/// An id begins with the wall clock's milliseconds.
+fn made_at(file: &Id) -> u64 {
+    file[..6].iter().fold(0, |millis, byte| millis << 8 | u64::from(*byte)) * 1_000
+}

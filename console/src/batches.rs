@@ -1,0 +1,59 @@
+//! *Batches*: how far each is, what it costs and when it will end, with a button that cancels it.
+
+use crate::admin::part;
+use crate::frame::{Page, button, entries, table};
+use crate::view::View;
+use crate::written::{count, money, text, time, with_commands};
+use maud::{Markup, html};
+use serde_json::Value;
+
+pub(crate) async fn page(view: &View) -> Page {
+    let after = view.asked("after").map(|after| format!("?after={}", part(after)));
+    let found = view.admin.get(&format!("/batches{}", after.unwrap_or_default())).await;
+    let rows: Vec<_> = entries(&found, "batches").map(|batch| row(view, batch)).collect();
+    let live = html! {
+        (table(&["Began", "Key", "Model", "State", "Lines", "Cost", "End", ""], &found, &rows, &html! {
+            "No batch is known. " code { "gateway batch run prompts.csv --model MODEL --out answers.csv" } " makes one, and so do the SDKs."
+        }))
+        @if let Some(next) = found["next"].as_str() { p { a href=(view.with(&[("after", next)])) { "Earlier ones" } } }
+    };
+    Page::new("Batches", live)
+}
+
+fn row(view: &View, batch: &Value) -> Vec<Markup> {
+    let (own, is_running) = (&batch["tokligence"], batch["status"] == "in_progress");
+    let [total, answered, failed] =
+        ["total", "completed", "failed"].map(|of| batch["request_counts"][of].as_u64().unwrap_or(0));
+    let (forecast, service) = (&own["forecast"], &own["provider_service"]);
+    vec![
+        html! { (time(&batch["created_at"])) br; small.quiet { (text(&batch["id"])) } },
+        html! { (text(&batch["key"])) },
+        html! { (text(&batch["model"])) },
+        html! {
+            @if let Some(why) = own["paused"].as_str() { span.bad { "paused" } ": " (with_commands(why)) }
+            @else { (text(&batch["status"]).replace('_', " ")) }
+            @if service.is_object() {
+                br; small.quiet {
+                    (count(service["answered"].as_u64().unwrap_or(0))) " by the batch service of " (text(&service["target"]))
+                    @if let Some(why) = service["ended"].as_str() { "; " (why) }
+                }
+            }
+        },
+        html! {
+            progress value=(answered + failed) max=(total.max(1)) aria-label="Lines with a result" {} br;
+            (count(answered)) " of " (count(total)) @if failed > 0 { ", " span.bad { (count(failed)) " failed" } }
+        },
+        html! {
+            (money(own["cost_nano_usd"].as_u64().unwrap_or(0)))
+            @if let Some(all) = own["estimate_nano_usd"].as_u64().filter(|_| batch["status"] != "completed") { " of about " (money(all)) }
+        },
+        html! {
+            @if forecast.is_object() {
+                "about " (time(&forecast["likely"])) br;
+                small.quiet { (time(&forecast["earliest"])) " to " (time(&forecast["latest"])) }
+                @if forecast["is_in_time"] == false { br; span.bad { "the rest expires at " (time(&batch["expires_at"])) } }
+            } @else if is_running { "by " (time(&batch["expires_at"])) } @else { (time(&batch["ended_at"])) }
+        },
+        html! { @if is_running { (button(view, &format!("delete /batches/{}", text(&batch["id"])), &[], "Cancel")) } },
+    ]
+}

@@ -1,0 +1,127 @@
+//! An S3-compatible bucket, as far as whole small objects go. Source: Amazon S3 API Reference, PutObject, GetObject and DeleteObject, and
+//! "Signature Calculations for the Authorization Header: Transferring Payload in a Single Chunk".
+
+use super::Client;
+use crate::cloud::{CloudIdentity, Proof, Signed, body_hash};
+use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
+use http::{HeaderValue, Method, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use reqwest::Url;
+use std::sync::Arc;
+use std::time::Duration;
+use store::config::{Auth, Config};
+
+/// How long one try may take, and how many there are.
+const WITHIN: Duration = Duration::from_secs(20);
+const TRIES: u32 = 3;
+
+/// The largest object that is read.
+const BYTES_MAX: usize = 16 << 20;
+
+/// A folder in a bucket.
+#[derive(Debug)]
+pub struct Bucket {
+    client: Client,
+    url: Url,
+    region: String,
+    keys: Keys,
+}
+
+#[derive(Debug)]
+enum Keys {
+    Configured(Proof),
+    OfMachine(Arc<CloudIdentity>),
+}
+
+impl Bucket {
+    /// That of `[batches]`, if it names one.
+    ///
+    /// # Errors
+    /// When its address or its key cannot be read.
+    pub fn of(config: &Config, client: &Client) -> Result<Option<Self>, String> {
+        let own = &config.batches;
+        if own.s3_url.is_empty() {
+            return Ok(None);
+        }
+        let url = Url::parse(&own.s3_url).map_err(|cause| format!("batches.s3_url: {cause}"))?;
+        let keys = if own.s3_access_key_id.is_empty() {
+            Keys::OfMachine(client.identity_of_machine(Auth::Aws, &own.s3_region, &config.cloud_variables))
+        } else {
+            let id = own.s3_access_key_id.reveal().map_err(|cause| format!("batches.s3_access_key_id: {cause}"))?;
+            let secret = own.s3_secret_access_key.reveal();
+            Keys::Configured(Proof::of_keys(
+                id,
+                secret.map_err(|cause| format!("batches.s3_secret_access_key: {cause}"))?,
+            ))
+        };
+        Ok(Some(Self { client: client.clone(), url, region: own.s3_region.clone(), keys }))
+    }
+
+    /// Writes an object, whose name has letters, digits and `/` alone.
+    ///
+    /// # Errors
+    /// Says why not, for the log.
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), String> {
+        self.send(Method::PUT, name, bytes).await?.map(drop).ok_or_else(|| "there is no such bucket".to_owned())
+    }
+
+    /// Reads an object; nothing where there is none.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    pub async fn get(&self, name: &str) -> Result<Option<Bytes>, String> {
+        self.send(Method::GET, name, Bytes::new()).await
+    }
+
+    /// Removes an object, if there is one.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    pub async fn delete(&self, name: &str) -> Result<(), String> {
+        self.send(Method::DELETE, name, Bytes::new()).await.map(drop)
+    }
+
+    async fn send(&self, method: Method, name: &str, body: Bytes) -> Result<Option<Bytes>, String> {
+        let mut why = String::new();
+        for tried in 0..TRIES {
+            tokio::time::sleep(Duration::from_millis(200) * tried).await;
+            why = match tokio::time::timeout(WITHIN, self.once(method.clone(), name, body.clone())).await {
+                Ok(Ok((status, body))) if status.is_success() => return Ok(Some(body)),
+                Ok(Ok((StatusCode::NOT_FOUND, _))) => return Ok(None),
+                Ok(Ok((status, body))) => {
+                    let text = String::from_utf8_lossy(&body);
+                    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
+                    format!("the bucket answers {status} {}", crate::error::short(code.unwrap_or_default().0))
+                }
+                Ok(Err(why)) => why,
+                Err(_) => "the bucket does not answer in time".to_owned(),
+            };
+        }
+        Err(why)
+    }
+
+    async fn once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
+        let (url, hash) = (super::address(&self.url, &format!("/{name}")), body_hash(&body));
+        let mut request = reqwest::Request::new(method.clone(), url.clone());
+        let headers = request.headers_mut();
+        headers.insert("x-amz-content-sha256", HeaderValue::from_str(&hash).map_err(|cause| cause.to_string())?);
+        let signed = Signed { url: &url, region: &self.region, service: "s3", body_hash: &hash };
+        let is_signed = match &self.keys {
+            Keys::Configured(proof) => proof.put_for(method.as_str(), &signed, headers),
+            Keys::OfMachine(identity) => {
+                let token = identity.token().await.ok_or("this machine has no identity at AWS")?;
+                token.proof.put_for(method.as_str(), &signed, headers)
+            }
+        };
+        is_signed.ok_or("the key of the bucket holds characters that no header may hold")?;
+        if method == Method::PUT {
+            headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
+            *request.body_mut() = Some(body.into());
+        }
+        let answer = self.client.ask(request).await.map_err(|cause| net::root_cause(&cause))?;
+        let (head, body) = answer.into_parts();
+        let body = Limited::new(body, BYTES_MAX).collect().await.map_err(|cause| cause.to_string())?;
+        Ok((head.status, body.to_bytes()))
+    }
+}

@@ -1,0 +1,113 @@
+//! The results of batches by the rows of their table, and that table with its answers.
+
+use crate::Context;
+use crate::client::Call;
+use crate::failure::Failure;
+use crate::sheet::Sheet;
+use serde_json::Value;
+use std::collections::HashMap;
+use std::time::Duration;
+
+/// How long a download may be silent.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+/// What a row came to; an answer that is not whole has both.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct RowResult {
+    pub(super) answer: Option<String>,
+    pub(super) error: String,
+}
+
+/// By the places of the rows.
+pub(super) type Results = HashMap<usize, RowResult>;
+
+/// Takes in what a batch has for rows that have no answer yet. A file that is gone has nothing.
+pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Results) -> Result<(), Failure> {
+    for file in ["output_file_id", "error_file_id"].into_iter().filter_map(|file| batch[file].as_str()) {
+        let mut body =
+            match context.client.patient(SILENCE_MAX).stream(Call::get(&["v1", "files", file, "content"])).await {
+                Err(Failure::Refused(_)) => continue,
+                body => body?,
+            };
+        let broken = || Failure::Unreachable("the answers broke off; the same command fetches them again".to_owned());
+        let mut line = Vec::new();
+        while let Some(chunk) =
+            tokio::time::timeout(SILENCE_MAX, body.chunk()).await.ok().and_then(Result::ok).ok_or_else(broken)?
+        {
+            for part in chunk.split_inclusive(|byte| *byte == b'\n') {
+                line.extend_from_slice(part);
+                if let Some((row, result)) = part.ends_with(b"\n").then(|| read(&std::mem::take(&mut line))).flatten() {
+                    let known = results.entry(row).or_default();
+                    if known.answer.is_none() {
+                        *known = result;
+                    }
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn read(line: &[u8]) -> Option<(usize, RowResult)> {
+    let line: Value = serde_json::from_slice(line).ok()?;
+    let (row, body) = (line["custom_id"].as_str()?.parse().ok()?, &line["response"]["body"]);
+    if line["response"]["status_code"] != 200 {
+        let said = [&line["error"]["message"], &body["error"]["message"]].into_iter().find_map(Value::as_str);
+        return Some((row, RowResult { answer: None, error: said.map_or_else(|| body.to_string(), str::to_owned) }));
+    }
+    let choice = &body["choices"][0];
+    let error = match choice["finish_reason"].as_str() {
+        Some("length") => "the answer was cut off at its greatest length",
+        Some("content_filter") => "the provider's filter stopped the answer",
+        _ => choice["message"]["refusal"].as_str().unwrap_or_default(),
+    };
+    let answer = choice["message"]["content"].as_str().unwrap_or_default();
+    Some((row, RowResult { answer: Some(answer.to_owned()), error: error.to_owned() }))
+}
+
+/// The table as CSV, with two more columns, and with the mark by which Excel knows UTF-8.
+pub(super) fn written(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::Error> {
+    let mut table = csv::Writer::from_writer(b"\xef\xbb\xbf".to_vec());
+    let free = |name: &str| {
+        let mut names = (1..).map(|number| if number == 1 { name.to_owned() } else { format!("{name}_{number}") });
+        names.find(|name| !sheet.head.contains(name)).unwrap_or_default()
+    };
+    table.write_record(sheet.head.iter().map(|name| as_text(name)).chain([free("answer"), free("error")]))?;
+    let without = RowResult { answer: None, error: "this row has no prompt".to_owned() };
+    for (place, (_, cells)) in sheet.rows.iter().enumerate() {
+        let RowResult { answer, error } = results.get(&place).unwrap_or(&without);
+        let own = (0..sheet.head.len()).map(|column| cells.get(column).map_or("", String::as_str));
+        table.write_record(own.chain([answer.as_deref().unwrap_or_default(), error]).map(as_text))?;
+    }
+    table.into_inner().map_err(|error| error.into_error().into())
+}
+
+/// A cell that no spreadsheet runs as a formula.
+fn as_text(cell: &str) -> String {
+    let is_number =
+        cell.get(1..).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte)));
+    let is_formula = cell.starts_with(['=', '@', '\t', '\r']) || cell.starts_with(['+', '-']) && !is_number;
+    format!("{}{cell}", if is_formula { "'" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_stand_beside_their_rows_and_stay_text() {
+        let row = |cells: &[&str]| (0, cells.iter().map(|cell| (*cell).to_owned()).collect());
+        let sheet = Sheet {
+            head: vec!["prompt".into(), "answer".into()],
+            rows: vec![row(&["a, b", "-5"]), row(&["c"]), row(&["", "x"])],
+        };
+        let lines = [
+            r#"{"custom_id":"0","response":{"status_code":200,"body":{"choices":[{"message":{"content":"=1+1\nno"}}]}}}"#,
+            r#"{"custom_id":"1","response":null,"error":{"message":"late"}}"#,
+        ];
+        let results = lines.iter().filter_map(|line| read(line.as_bytes())).collect();
+        let expected =
+            "\u{feff}prompt,answer,answer_2,error\n\"a, b\",-5,\"'=1+1\nno\",\nc,,,late\n,x,,this row has no prompt\n";
+        assert_eq!(String::from_utf8(written(&sheet, &results).unwrap()).unwrap(), expected);
+    }
+}

@@ -1,0 +1,213 @@
+//! Batches in SQL: a row for each, for each file, and for each line until its batch has ended. All that changes a batch or its lines holds the
+//! lock of the batch's row, so that nodes take turns. What runs lines is the crate `batches`.
+
+mod batch;
+mod files;
+mod history;
+mod lines;
+#[cfg(test)]
+mod tests;
+
+pub use batch::{Batch, Costs, Dialect, Ending, Forecast, Problem, Progress, SAMPLE_LINES, Terms, Totals, Worker};
+pub use files::File;
+pub use history::HourOfUse;
+pub use lines::{Line, LineResult, NewLine, Report, StoredResult, Turn, Written};
+
+use crate::db::sql::{Query, Row, sql, sql_of, unreadable};
+use crate::db::{Change, Database};
+use crate::identity::Identity;
+use crate::seal;
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// The id of a file or a batch; ids sort by the time at which they were made.
+pub type Id = [u8; 16];
+
+/// What the database says, later.
+pub type Asked<'a, T> = BoxFuture<'a, Result<T, sqlx::Error>>;
+
+const COLUMNS: &str = "id, owner, key_id, dialect, session_id, model, input_file, created_at, terms, progress";
+
+/// Connections that batches use at once: usage rows and operators have the others.
+const CONNECTIONS: usize = 2;
+
+/// A part of a list.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Page {
+    /// It begins behind this one.
+    pub after: Option<Id>,
+    /// The oldest first, instead of the newest.
+    pub is_ascending: bool,
+    /// How many at the most.
+    pub most: u64,
+}
+
+impl Page {
+    /// The end of a query whose `$1` is where the page begins, and `$2` its length.
+    fn of(self, query: &str) -> Query {
+        let (beyond, order, first) = if self.is_ascending { (">", "ASC", [0; 16]) } else { ("<", "DESC", [255; 16]) };
+        let text = format!("{query} id {beyond} $1 ORDER BY id {order} LIMIT $2");
+        sql_of(text).bind(self.after.unwrap_or(first)).bind(self.most)
+    }
+}
+
+/// Where batches are kept: the database of keys, which nobody waits for while it is down. Clones share it.
+#[derive(Clone, Debug)]
+pub struct BatchStore {
+    identity: Identity,
+    connections: Arc<Semaphore>,
+}
+
+impl BatchStore {
+    /// Keeps them in this database.
+    pub fn new(identity: Identity) -> Self {
+        Self { identity, connections: Arc::new(Semaphore::new(CONNECTIONS)) }
+    }
+
+    fn ask<'a, T: Send + 'a, A: Future<Output = Result<T, sqlx::Error>> + Send + 'a>(
+        &'a self,
+        question: impl FnOnce(&'a Database) -> A + Send + 'a,
+    ) -> Asked<'a, T> {
+        Box::pin(async move {
+            let _connection = self.connections.acquire().await;
+            let work: Asked<'a, T> = Box::pin(question(self.identity.database()));
+            self.identity.while_up(work).await
+        })
+    }
+
+    fn all<'a, T: Send + 'a>(&'a self, query: Query, read: fn(&Row) -> Result<T, sqlx::Error>) -> Asked<'a, Vec<T>> {
+        self.ask(move |database| async move { database.all(query).await?.iter().map(read).collect() })
+    }
+
+    fn run(&self, query: Query) -> Asked<'_, u64> {
+        self.ask(|database| database.run(query))
+    }
+
+    /// Keeps a new batch with all of its lines, or nothing. One that has ended already is kept until then.
+    pub fn create<'a>(&'a self, batch: &'a Batch, lines: &'a [NewLine], kept_until: Option<u64>) -> Asked<'a, ()> {
+        self.ask(move |database| async move {
+            let terms = seal::sealed(&hex::encode(batch.id), text(&batch.terms).as_bytes());
+            let text = format!(
+                "INSERT INTO batches ({COLUMNS}, kept_until) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+            );
+            let insert = sql_of(text).bind(batch.id).bind(batch.owner).bind(batch.key_id).bind(batch.dialect.name());
+            let insert = insert.bind(batch.session).bind(batch.model.as_str()).bind(batch.input_file);
+            let insert = insert.bind(batch.created_at).bind(&terms[..]).bind(self::text(&batch.progress).as_str());
+            let mut change = database.begin().await?;
+            change.run(insert.bind(kept_until)).await?;
+            lines::insert(&mut change, batch.id, lines).await?;
+            change.commit().await
+        })
+    }
+
+    /// A batch, unless it is kept no more.
+    pub fn batch(&self, id: Id, now: u64) -> Asked<'_, Option<Batch>> {
+        let text = format!("SELECT {COLUMNS} FROM batches WHERE id = $1 AND coalesce(kept_until, $2) >= $2");
+        Box::pin(async move { Ok(self.all(sql_of(text).bind(id).bind(now), read).await?.pop()) })
+    }
+
+    /// Batches of one owner in one dialect, or those of all.
+    pub fn batches(&self, of: Option<(Id, Dialect)>, page: Page, now: u64) -> Asked<'_, Vec<Batch>> {
+        let kept = format!("SELECT {COLUMNS} FROM batches WHERE coalesce(kept_until, $3) >= $3 AND");
+        let query = match of {
+            Some((owner, dialect)) => {
+                page.of(&format!("{kept} owner = $4 AND dialect = $5 AND")).bind(now).bind(owner).bind(dialect.name())
+            }
+            None => page.of(&kept).bind(now),
+        };
+        self.all(query, read)
+    }
+
+    /// Batches that have not ended, the oldest first. One that this node cannot read is left to the others.
+    pub fn open_batches(&self) -> Asked<'_, Vec<Batch>> {
+        let query = sql_of(format!("SELECT {COLUMNS} FROM batches WHERE kept_until IS NULL"));
+        let readable =
+            |row: &Row| Ok(read(row).inspect_err(|cause| tracing::error!(%cause, "a batch cannot be read")).ok());
+        Box::pin(async move {
+            let mut open: Vec<Batch> = self.all(query, readable).await?.into_iter().flatten().collect();
+            open.sort_unstable_by_key(|batch| batch.id);
+            Ok(open)
+        })
+    }
+
+    /// Changes how a batch stands; gives it as it is then.
+    pub fn change<'a>(&'a self, id: Id, how: impl FnOnce(&mut Progress) + Send + 'a) -> Asked<'a, Option<Batch>> {
+        self.ask(move |database| async move {
+            let Some((change, mut batch)) = lock(database, id).await? else { return Ok(None) };
+            how(&mut batch.progress);
+            commit(change, &batch).await?;
+            Ok(Some(batch))
+        })
+    }
+
+    /// Ends a batch with the files of its results, which are its owner's from then on. False where another node was quicker.
+    pub fn end<'a>(&'a self, id: Id, files: &'a [Option<File>; 2], now: u64, kept_until: u64) -> Asked<'a, bool> {
+        self.ask(move |database| async move {
+            let locked = lock(database, id).await?.filter(|(_, batch)| batch.progress.ended_at.is_none());
+            let Some((mut change, mut batch)) = locked else { return Ok(false) };
+            let progress = &mut batch.progress;
+            [progress.output_file, progress.error_file] =
+                files.each_ref().map(|file| file.as_ref().map(|file| file.id));
+            (progress.ended_at, progress.paused, progress.forecast) = (Some(now), None, None);
+            progress.workers.clear();
+            for file in files.iter().flatten() {
+                change.run(files::completion(file)).await?;
+            }
+            change.run(sql("UPDATE batches SET kept_until = $2 WHERE id = $1").bind(id).bind(kept_until)).await?;
+            change.run(sql("DELETE FROM batch_lines WHERE batch_id = $1").bind(id)).await?;
+            commit(change, &batch).await?;
+            Ok(true)
+        })
+    }
+
+    /// Has a batch that has ended be kept no more.
+    pub fn remove(&self, id: Id) -> Asked<'_, u64> {
+        self.run(sql("UPDATE batches SET kept_until = 0 WHERE id = $1 AND kept_until IS NOT NULL").bind(id))
+    }
+
+    /// Removes the rows of batches that are kept no more.
+    pub fn forget_batches(&self, now: u64) -> Asked<'_, u64> {
+        self.run(sql("DELETE FROM batches WHERE kept_until < $1").bind(now))
+    }
+}
+
+/// Begins a change of a batch, once no other node makes one.
+async fn lock(database: &Database, id: Id) -> Result<Option<(Change, Batch)>, sqlx::Error> {
+    let mut change = database.begin().await?;
+    if database.is_server() {
+        // A machine that is lost with the lock closes no connection.
+        change.run(sql("SET LOCAL idle_in_transaction_session_timeout = '5s'")).await?;
+    }
+    let how = if database.is_server() { " FOR UPDATE" } else { "" };
+    let row = change.first(sql_of(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{how}")).bind(id)).await?;
+    Ok(row.as_ref().map(read).transpose()?.map(|batch| (change, batch)))
+}
+
+async fn commit(mut change: Change, batch: &Batch) -> Result<(), sqlx::Error> {
+    let update = sql("UPDATE batches SET progress = $2 WHERE id = $1");
+    change.run(update.bind(batch.id).bind(text(&batch.progress).as_str())).await?;
+    change.commit().await
+}
+
+fn text(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("what is kept of a batch is plain structs")
+}
+
+fn read(row: &Row) -> Result<Batch, sqlx::Error> {
+    let id = row.bytes("id")?;
+    let terms = seal::opened(&hex::encode(id), row.optional_blob("terms")?.unwrap_or_default());
+    let terms = terms.map_err(|_| unreadable("terms", "is sealed with a key that this node does not have"))?;
+    Ok(Batch {
+        id,
+        owner: row.bytes("owner")?,
+        key_id: row.bytes("key_id")?,
+        dialect: if row.text("dialect")? == Dialect::Anthropic.name() { Dialect::Anthropic } else { Dialect::Openai },
+        session: row.optional_bytes("session_id")?,
+        model: row.text("model")?,
+        input_file: row.bytes("input_file")?,
+        created_at: row.whole("created_at")?,
+        terms: serde_json::from_slice(&terms).map_err(|_| unreadable("terms", "is broken"))?,
+        progress: serde_json::from_str(&row.text("progress")?).map_err(|_| unreadable("progress", "is broken"))?,
+    })
+}

@@ -1,0 +1,56 @@
+//! What people used of a model in past hours, by the sums of usage rows: all calls, less the lines of batches.
+
+use super::{Asked, BatchStore};
+use crate::db::sql::sql_among;
+use crate::db::sql::{Query, Row};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// What was used in one hour.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HourOfUse {
+    /// Calls.
+    pub calls: u64,
+    /// Tokens that were read.
+    pub input_tokens: u64,
+    /// Tokens that were written.
+    pub output_tokens: u64,
+}
+
+const OF_ALL: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIGINT) AS calls, \
+    CAST(sum(q.prompt_tokens) AS BIGINT) AS input, CAST(sum(q.completion_tokens) AS BIGINT) AS output \
+    FROM usage_quarters AS q JOIN usage_groups AS g ON g.id = q.group_id \
+    WHERE g.model IN ({}) AND q.quarter >= $9 AND q.quarter < $10 GROUP BY 1";
+
+const OF_BATCHES: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIGINT) AS calls, \
+    CAST(sum(q.prompt_tokens) AS BIGINT) AS input, CAST(sum(q.completion_tokens) AS BIGINT) AS output \
+    FROM usage_sessions AS q JOIN batches AS b ON b.session_id = q.session_id \
+    WHERE b.model IN ({}) AND q.quarter >= $9 AND q.quarter < $10 GROUP BY 1";
+
+/// Names of a model that are looked for: the queries have so many places.
+const NAMES: usize = 8;
+
+impl BatchStore {
+    /// What people used of a model under its first eight names, by hours since 1970. Hours without any call are left out.
+    pub fn use_by_people<'a>(&'a self, names: &'a [String], hours: Range<u64>) -> Asked<'a, BTreeMap<u64, HourOfUse>> {
+        let query = move |text| -> Query {
+            let names = (0..NAMES).map(|place| names.get(place).map_or("", String::as_str));
+            sql_among(text, names).bind(hours.start * 4).bind(hours.end * 4)
+        };
+        Box::pin(async move {
+            let mut all: BTreeMap<_, _> = self.all(query(OF_ALL), read).await?.into_iter().collect();
+            for (hour, of_batches) in self.all(query(OF_BATCHES), read).await? {
+                let used = all.entry(hour).or_default();
+                used.calls = used.calls.saturating_sub(of_batches.calls);
+                used.input_tokens = used.input_tokens.saturating_sub(of_batches.input_tokens);
+                used.output_tokens = used.output_tokens.saturating_sub(of_batches.output_tokens);
+            }
+            Ok(all)
+        })
+    }
+}
+
+fn read(row: &Row) -> Result<(u64, HourOfUse), sqlx::Error> {
+    let (calls, input_tokens, output_tokens) = (row.whole("calls")?, row.whole("input")?, row.whole("output")?);
+    Ok((row.whole("hour")?, HourOfUse { calls, input_tokens, output_tokens }))
+}

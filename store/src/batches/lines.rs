@@ -1,0 +1,397 @@
+//! The lines of a batch: workers take some, and bring results. The first result of a line is its only one, whoever brings it.
+
+use super::{Asked, Batch, BatchStore, Ending, Id, Totals, Worker, commit, lock};
+use crate::db::Change;
+use crate::db::sql::{Query, Row, Value, sql, sql_among, sql_in_order, sql_of, unreadable};
+use crate::seal;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+/// Lines that one statement inserts, and results that one writes.
+const INSERTED: usize = 500;
+const WRITTEN: usize = 16;
+
+/// Lines that one statement names.
+const NAMED: usize = 512;
+
+/// Lines and bytes of results that are read at a time.
+const READ_MAX: u64 = 1_000;
+const READ_BYTES_MAX: u64 = 8 << 20;
+
+/// How long after its window a batch waits for lines that a provider has.
+const REMOTE_US: u64 = 2 * 3_600_000_000;
+
+/// A line of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewLine {
+    /// What its owner calls it, as a JSON string.
+    pub custom_id: String,
+    /// Where in the file it begins.
+    pub start: u64,
+    /// Its length.
+    pub bytes: u64,
+}
+
+/// A line that a worker has taken.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Line {
+    /// Its place among the lines, from 0.
+    pub number: u64,
+    /// Where in the file it begins.
+    pub start: u64,
+    /// Its length.
+    pub bytes: u64,
+    /// A node died that had it: its next call is its last one.
+    pub was_lost: bool,
+    /// The batch at a provider that has it; empty where it came back from there without an answer.
+    pub remote: Option<String>,
+}
+
+/// What a line came to.
+#[derive(Clone, Debug, Default)]
+pub struct LineResult {
+    /// Which line.
+    pub number: u64,
+    /// What it adds to its batch.
+    pub totals: Totals,
+    /// What stands of it in the file of results.
+    pub text: Vec<u8>,
+}
+
+/// What a worker says in its turn.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// Its number.
+    pub worker: u64,
+    /// Who it is, in its first turn.
+    pub joins: Option<Worker>,
+    /// Results.
+    pub results: Vec<LineResult>,
+    /// Lines that it has not called for.
+    pub given_back: Vec<u64>,
+    /// Lines that a provider's batch service has not answered.
+    pub unanswered: Vec<u64>,
+    /// Why no line starts, or that they do again; nothing where there is no news of that.
+    pub paused: Option<Option<String>>,
+    /// All lines that it knows to have, after a turn whose outcome it did not hear. What else it has goes back.
+    pub holds: Option<BTreeSet<u64>>,
+    /// How many lines it takes.
+    pub wanted: u64,
+    /// It takes none from this one on.
+    pub before: u64,
+    /// It gives back all that it has, and is gone.
+    pub leaves: bool,
+    /// The time.
+    pub now: u64,
+}
+
+/// What a worker hears in its turn.
+#[derive(Clone, Debug)]
+pub struct Turn {
+    /// How the batch stands. A worker that is not among its workers was taken for dead.
+    pub batch: Batch,
+    /// Lines that it has taken.
+    pub taken: Vec<Line>,
+}
+
+/// A line when its batch ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredResult {
+    /// Its place among the lines.
+    pub number: u64,
+    /// What its owner calls it, as a JSON string.
+    pub custom_id: String,
+    /// What it came to.
+    pub written: Written,
+}
+
+/// What a line came to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Written {
+    /// An answer.
+    Answer(Vec<u8>),
+    /// An error.
+    Error(Vec<u8>),
+    /// Two nodes died with it.
+    Lost,
+    /// It did not run.
+    Nothing,
+}
+
+impl BatchStore {
+    /// Takes a worker's report, and gives it further lines. Nothing where there is no such batch.
+    pub fn turn<'a>(&'a self, id: Id, report: &'a Report) -> Asked<'a, Option<Turn>> {
+        self.ask(move |database| async move {
+            let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(None) };
+            if batch.progress.ended_at.is_some() {
+                return Ok(Some(Turn { batch, taken: Vec::new() }));
+            }
+            attend(&mut change, &mut batch, report).await?;
+            let mut taken = Vec::new();
+            if batch.progress.finalizing_at.is_none() {
+                note_results(&mut change, &mut batch, &report.results).await?;
+                give_back(&mut change, id, report).await?;
+                let progress = &mut batch.progress;
+                if let Some(paused) = report.paused.as_ref().filter(|_| progress.ending.is_none()) {
+                    progress.paused.clone_from(paused);
+                }
+                if report.now >= batch.terms.expires_at && progress.totals.done() < batch.terms.lines {
+                    progress.close(Ending::Expired, report.now);
+                }
+                if report.wanted > 0 && progress.workers.contains_key(&report.worker) {
+                    taken = take(&mut change, &batch, report).await?;
+                }
+                if is_over(&mut change, &batch, report.now).await? {
+                    batch.progress.finalizing_at = Some(report.now);
+                }
+            }
+            commit(change, &batch).await?;
+            Ok(Some(Turn { batch, taken }))
+        })
+    }
+
+    /// Takes a worker for dead, unless it has had a turn since this beat.
+    pub fn lose(&self, id: Id, worker: u64, beat: u64) -> Asked<'_, ()> {
+        self.ask(move |database| async move {
+            let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(()) };
+            if batch.progress.workers.get(&worker).is_some_and(|known| known.beat == beat) {
+                lose(&mut change, &mut batch, worker).await?;
+            }
+            commit(change, &batch).await
+        })
+    }
+
+    /// Notes that a line which was lost before is called for; false where it is not this worker's any more.
+    pub fn note_sent(&self, id: Id, worker: u64, line: u64) -> Asked<'_, bool> {
+        let update = sql(
+            "UPDATE batch_lines SET is_sent = 1 WHERE batch_id = $1 AND line = $2 AND worker = $3 AND state + 0 = 1",
+        );
+        let touched = self.run(update.bind(id).bind(line).bind(worker));
+        Box::pin(async move { Ok(touched.await? > 0) })
+    }
+
+    /// Notes which batch at a provider has these lines.
+    pub fn note_remote<'a>(&'a self, id: Id, lines: &'a [u64], remote: &'a str) -> Asked<'a, ()> {
+        self.ask(move |database| async move {
+            let Some((mut change, _)) = lock(database, id).await? else { return Ok(()) };
+            for lines in lines.chunks(NAMED) {
+                let text = "UPDATE batch_lines SET remote = $514 WHERE batch_id = $513 AND line IN ({})";
+                change.run(among(text, lines).bind(id).bind(remote)).await?;
+            }
+            change.commit().await
+        })
+    }
+
+    /// The next lines of a batch from this one on, with their results; none behind the last.
+    pub fn results(&self, id: Id, from: u64) -> Asked<'_, Vec<StoredResult>> {
+        self.ask(move |database| async move {
+            let sizes =
+                sql("SELECT line, CAST(coalesce(octet_length(result), 0) AS BIGINT) AS bytes FROM batch_lines \
+                             WHERE batch_id = $1 AND line >= $2 ORDER BY line LIMIT $3");
+            let (mut end, mut bytes) = (from, 0);
+            for row in database.all(sizes.bind(id).bind(from).bind(READ_MAX)).await? {
+                if bytes < READ_BYTES_MAX {
+                    (end, bytes) = (row.whole("line")? + 1, bytes + row.whole("bytes")?);
+                }
+            }
+            let query = sql("SELECT line, custom_id, state, result FROM batch_lines \
+                             WHERE batch_id = $1 AND line >= $2 AND line < $3 ORDER BY line");
+            database.all(query.bind(id).bind(from).bind(end)).await?.iter().map(|row| stored(id, row)).collect()
+        })
+    }
+}
+
+pub(super) async fn insert(change: &mut Change, id: Id, lines: &[NewLine]) -> Result<(), sqlx::Error> {
+    const BEGIN: &str = "INSERT INTO batch_lines (batch_id, line, custom_id, start, bytes) VALUES";
+    static MANY: LazyLock<[String; 2]> = LazyLock::new(|| {
+        let row = |at: usize| format!("(${}, ${}, ${}, ${}, ${})", at + 1, at + 2, at + 3, at + 4, at + 5);
+        let numbered: Vec<_> = (0..INSERTED).map(|line| row(5 * line)).collect();
+        [numbered.join(", "), ["(?, ?, ?, ?, ?)"; INSERTED].join(", ")].map(|rows| format!("{BEGIN} {rows}"))
+    });
+    let mut number = 0;
+    let mut values = |lines: &[NewLine]| {
+        let mut values: Vec<Value> = Vec::with_capacity(5 * lines.len());
+        for line in lines {
+            values.extend([id.into(), Value::from(number), line.custom_id.as_str().into()]);
+            values.extend([line.start, line.bytes].map(Value::from));
+            number += 1_u64;
+        }
+        values
+    };
+    let whole = lines.chunks_exact(INSERTED);
+    let rest = whole.remainder();
+    for lines in whole {
+        change.run(sql_in_order(&MANY[0], &MANY[1]).bind_all(values(lines))).await?;
+    }
+    for line in rest.chunks(1) {
+        change.run(sql_of(format!("{BEGIN} ($1, $2, $3, $4, $5)")).bind_all(values(line))).await?;
+    }
+    Ok(())
+}
+
+/// Notes who works on the batch. What an earlier process of a node had is lost as soon as the next one comes.
+async fn attend(change: &mut Change, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
+    if let Some(own) = report.joins {
+        let is_earlier = |known: &Worker| known.node == own.node && known.process != own.process;
+        let workers = batch.progress.workers.iter();
+        let earlier: Vec<u64> = workers.filter(|(_, known)| is_earlier(known)).map(|(&worker, _)| worker).collect();
+        for worker in earlier {
+            lose(change, batch, worker).await?;
+        }
+        batch.progress.workers.insert(report.worker, own);
+    }
+    if report.leaves {
+        batch.progress.workers.remove(&report.worker);
+    }
+    if let Some(own) = batch.progress.workers.get_mut(&report.worker) {
+        own.beat += 1;
+    }
+    Ok(())
+}
+
+/// Nobody knows which lines of a dead worker were called for, so each counts as lost once. From then on it is written down before it is sent.
+async fn lose(change: &mut Change, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
+    batch.progress.workers.remove(&worker);
+    let twice =
+        sql("UPDATE batch_lines SET state = 4 WHERE batch_id = $1 AND state = 1 AND worker = $2 AND is_sent = 1 \
+                     RETURNING bytes");
+    for row in change.all(twice.bind(batch.id).bind(worker)).await? {
+        batch.progress.totals.add(&Totals { failed: 1, bytes: row.whole("bytes")?, ..Totals::default() });
+    }
+    let once = sql("UPDATE batch_lines SET state = 0, was_lost = 1 WHERE batch_id = $1 AND state = 1 AND worker = $2");
+    change.run(once.bind(batch.id).bind(worker)).await.map(drop)
+}
+
+async fn note_results(change: &mut Change, batch: &mut Batch, results: &[LineResult]) -> Result<(), sqlx::Error> {
+    static TEXT: LazyLock<String> = LazyLock::new(|| {
+        let of_each = |part: &dyn Fn(usize) -> String| (0..WRITTEN).map(|at| part(3 * at + 2)).collect::<Vec<_>>();
+        let case = |offset: usize| of_each(&|at| format!("WHEN ${at} THEN ${}", at + offset)).join(" ");
+        format!(
+            "UPDATE batch_lines SET state = CASE line {} END, result = CASE line {} END \
+             WHERE batch_id = $1 AND line IN ({}) AND state + 0 < 2 RETURNING line",
+            case(1),
+            case(2),
+            of_each(&|at| format!("${at}")).join(", ")
+        )
+    });
+    for results in results.chunks(WRITTEN) {
+        let values = (0..WRITTEN).flat_map(|at| match results.get(at) {
+            Some(result) => {
+                let state: u64 = if result.totals.answered > 0 { 2 } else { 3 };
+                let text = seal::sealed(&place(batch.id, result.number), &result.text);
+                [result.number.into(), state.into(), Value::Bytes(Some(text))]
+            }
+            None => [Value::from(-1_i64), Value::Whole(None), Value::Bytes(None)],
+        });
+        let update = sql(&TEXT).bind(batch.id).bind_all(values.collect::<Vec<_>>());
+        for row in change.all(update).await? {
+            let number = row.whole("line")?;
+            if let Some(result) = results.iter().find(|result| result.number == number) {
+                batch.progress.totals.add(&result.totals);
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn give_back(change: &mut Change, id: Id, report: &Report) -> Result<(), sqlx::Error> {
+    const SOME: &str = "UPDATE batch_lines SET state = 0, is_sent = 0 \
+                        WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
+    const UNANSWERED: &str = "UPDATE batch_lines SET state = 0, remote = '' \
+                              WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
+    let mut unknown = Vec::new();
+    if let Some(holds) = &report.holds {
+        let all = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 AND worker = $2");
+        for row in change.all(all.bind(id).bind(report.worker)).await? {
+            unknown.extend(Some(row.whole("line")?).filter(|line| !holds.contains(line)));
+        }
+    }
+    for (text, lines) in [(SOME, &unknown), (SOME, &report.given_back), (UNANSWERED, &report.unanswered)] {
+        for lines in lines.chunks(NAMED) {
+            change.run(among(text, lines).bind(id).bind(report.worker)).await?;
+        }
+    }
+    if report.leaves {
+        let all =
+            sql("UPDATE batch_lines SET state = 0, is_sent = 0 WHERE batch_id = $1 AND state = 1 AND worker = $2");
+        change.run(all.bind(id).bind(report.worker)).await?;
+    }
+    Ok(())
+}
+
+/// Gives a worker the first lines that wait; of a batch that is ending, those alone that a provider has: they have to be booked.
+async fn take(change: &mut Change, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
+    let (which, before) = match batch.progress.ending {
+        None => ("", report.before),
+        Some(_) if may_have_remote(batch, report.now) => ("AND remote <> ''", u64::MAX),
+        Some(_) => return Ok(Vec::new()),
+    };
+    let first = format!(
+        "SELECT line, start, bytes, was_lost, remote FROM batch_lines \
+         WHERE batch_id = $1 AND state = 0 AND line < $2 {which} ORDER BY line LIMIT $3"
+    );
+    let mut taken = Vec::new();
+    for row in change.all(sql_of(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
+        let (number, start, bytes) = (row.whole("line")?, row.whole("start")?, row.whole("bytes")?);
+        taken.push(Line {
+            number,
+            start,
+            bytes,
+            was_lost: row.whole("was_lost")? > 0,
+            remote: row.optional_text("remote")?,
+        });
+    }
+    if let Some((first, last)) = taken.first().zip(taken.last()) {
+        let update = format!(
+            "UPDATE batch_lines SET state = 1, worker = $2 WHERE batch_id = $1 AND state = 0 AND line >= $3 AND line <= $4 {which}"
+        );
+        change.run(sql_of(update).bind(batch.id).bind(report.worker).bind(first.number).bind(last.number)).await?;
+    }
+    Ok(taken)
+}
+
+fn may_have_remote(batch: &Batch, now: u64) -> bool {
+    batch.progress.service.is_some() && now < batch.terms.expires_at + REMOTE_US
+}
+
+/// Whether no further result will come.
+async fn is_over(change: &mut Change, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
+    if batch.progress.totals.done() >= batch.terms.lines {
+        return Ok(true);
+    }
+    if batch.progress.ending.is_none() {
+        return Ok(false);
+    }
+    if now >= batch.terms.expires_at + REMOTE_US {
+        return Ok(true);
+    }
+    let taken = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 LIMIT 1");
+    let remote = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 0 AND remote <> '' LIMIT 1");
+    Ok(change.first(taken.bind(batch.id)).await?.is_none()
+        && !(may_have_remote(batch, now) && change.first(remote.bind(batch.id)).await?.is_some()))
+}
+
+/// A statement whose first [`NAMED`] values are these lines.
+fn among(text: &'static str, lines: &[u64]) -> Query {
+    sql_among(text, lines.iter().copied().cycle().take(NAMED))
+}
+
+/// What the result of a line is sealed for.
+fn place(id: Id, line: u64) -> String {
+    format!("{}/{line}", hex::encode(id))
+}
+
+fn stored(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
+    let number = row.whole("line")?;
+    let text = || {
+        let opened = seal::opened(&place(id, number), row.optional_blob("result")?.unwrap_or_default());
+        opened.map_err(|_| unreadable("result", "is sealed with a key that this node does not have"))
+    };
+    let written = match row.whole("state")? {
+        2 => Written::Answer(text()?),
+        3 => Written::Error(text()?),
+        4 => Written::Lost,
+        _ => Written::Nothing,
+    };
+    Ok(StoredResult { number, custom_id: row.text("custom_id")?, written })
+}

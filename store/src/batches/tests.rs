@@ -1,0 +1,141 @@
+//! Lines are taken, lost and answered alike in both databases, without reading whole tables.
+
+use super::*;
+use crate::db::plans::none_scans;
+
+const ID: Id = [7; 16];
+
+async fn on_both(test: impl AsyncFn(&BatchStore)) {
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
+    let postgres = format!("{}?options[enable_seqscan]=off", server.create("batches").unwrap());
+    for url in [format!("sqlite:{}", dir.path().join("i.db").display()), postgres] {
+        let identity = Identity::open(&url).await.unwrap();
+        test(&BatchStore::new(identity.clone())).await;
+        none_scans(identity.database()).await;
+    }
+}
+
+async fn begin(store: &BatchStore, lines: u64) {
+    let terms = Terms { lines, bytes: 10 * lines, expires_at: 1_000, ..Terms::default() };
+    let line = |at: u64| NewLine { custom_id: format!("\"{at}\""), start: 10 * at, bytes: 10 };
+    let lines: Vec<_> = (0..lines).map(line).collect();
+    store.create(&Batch { id: ID, input_file: [1; 16], terms, ..Batch::default() }, &lines, None).await.unwrap();
+}
+
+fn joins(worker: u64, wanted: u64) -> Report {
+    let joins = Some(Worker { node: worker, process: worker, beat: 0 });
+    Report { worker, joins, wanted, before: u64::MAX, ..Report::default() }
+}
+
+fn answers(worker: u64, lines: impl IntoIterator<Item = u64>) -> Report {
+    let totals = Totals { answered: 1, cost: 5, ..Totals::default() };
+    let result = |number| LineResult { number, totals, text: format!("by {worker}").into_bytes() };
+    Report { worker, results: lines.into_iter().map(result).collect(), ..Report::default() }
+}
+
+async fn turn(store: &BatchStore, report: Report) -> Turn {
+    store.turn(ID, &report).await.unwrap().unwrap()
+}
+
+fn numbers(turn: &Turn) -> Vec<u64> {
+    turn.taken.iter().map(|line| line.number).collect()
+}
+
+#[tokio::test]
+async fn a_line_has_its_first_result_and_is_called_for_once_more_when_it_was_lost() {
+    on_both(async |store| {
+        begin(store, 503).await;
+        assert_eq!(numbers(&turn(store, joins(1, 3)).await), [0, 1, 2]);
+        let unheard = turn(store, Report { holds: Some([0].into()), joins: None, ..joins(1, 2) }).await;
+        assert_eq!(numbers(&unheard), [1, 2]);
+        store.lose(ID, 1, 1).await.unwrap();
+        assert_eq!(numbers(&turn(store, joins(2, 1)).await), [3], "it has had a turn since");
+        store.lose(ID, 1, 2).await.unwrap();
+        let again = turn(store, joins(3, 3)).await;
+        assert_eq!((numbers(&again), again.taken[0].was_lost), (vec![0, 1, 2], true));
+        assert!(!store.note_sent(ID, 1, 1).await.unwrap() && store.note_sent(ID, 3, 1).await.unwrap());
+        // The first one was only slow.
+        let late = turn(store, Report { wanted: 5, before: 9, ..answers(1, [0]) }).await;
+        assert!(late.taken.is_empty());
+        assert_eq!(turn(store, answers(3, [0])).await.batch.progress.totals.cost, 5);
+        // The next process of the third node finds line 1 sent for the second time, and line 2 not.
+        let next = Report { joins: Some(Worker { node: 3, process: 9, beat: 0 }), ..joins(4, 600) };
+        let rest = turn(store, next).await;
+        assert_eq!((numbers(&rest)[..2].to_vec(), rest.batch.progress.totals.failed), (vec![2, 4], 1));
+        assert_eq!(turn(store, answers(4, numbers(&rest))).await.batch.status(), "in_progress");
+        assert_eq!(turn(store, answers(2, [3])).await.batch.status(), "finalizing");
+
+        let results = store.results(ID, 0).await.unwrap();
+        let written: Vec<_> = results[..3].iter().map(|result| result.written.clone()).collect();
+        assert_eq!(written, [Written::Answer(b"by 1".to_vec()), Written::Lost, Written::Answer(b"by 4".to_vec())]);
+        assert_eq!((results.len(), results[502].custom_id.as_str()), (503, "\"502\""));
+        assert!(
+            store.end(ID, &[None, None], 5, 50).await.unwrap() && !store.end(ID, &[None, None], 6, 60).await.unwrap()
+        );
+        assert!(store.results(ID, 0).await.unwrap().is_empty() && store.open_batches().await.unwrap().is_empty());
+        assert_eq!(store.batch(ID, 50).await.unwrap().unwrap().status(), "completed");
+        assert_eq!(store.batch(ID, 51).await.unwrap(), None);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_batch_that_expires_waits_for_what_runs_and_for_what_a_provider_has() {
+    on_both(async |store| {
+        begin(store, 5).await;
+        store.change(ID, |progress| progress.service = Some("there".to_owned())).await.unwrap();
+        assert_eq!(numbers(&turn(store, Report { before: 3, ..joins(1, 9) }).await), [0, 1, 2]);
+        store.note_remote(ID, &[1, 2], "b").await.unwrap();
+        turn(store, Report { leaves: true, ..answers(1, [0]) }).await;
+        let late = turn(store, Report { now: 1_000, ..joins(2, 9) }).await;
+        assert_eq!((numbers(&late), late.batch.progress.finalizing_at), (vec![1, 2], None));
+        assert_eq!((late.taken[0].remote.as_deref(), late.taken[0].was_lost), (Some("b"), false));
+        let last = turn(store, Report { unanswered: vec![2], wanted: 9, now: 1_001, ..answers(2, [1]) }).await;
+        assert_eq!((numbers(&last), last.batch.progress.finalizing_at), (vec![], Some(1_001)));
+        assert!(store.end(ID, &[None, None], 1_002, 5_000).await.unwrap());
+        let listed =
+            store.batches(Some((Id::default(), Dialect::Openai)), Page { most: 5, ..Page::default() }, 0).await;
+        assert_eq!(listed.unwrap()[0].status(), "expired");
+        assert!(store.use_by_people(&["m".to_owned()], 0..24).await.unwrap().is_empty());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_file_is_its_owners_until_it_ends_and_is_purged_when_no_batch_reads_it() {
+    on_both(async |store| {
+        let file = File { id: [1; 16], owner: [2; 16], purpose: "batch".into(), expires_at: 100, ..File::default() };
+        store.begin_file(&file).await.unwrap();
+        assert_eq!(store.file(file.owner, file.id, 0).await.unwrap(), None, "it is being written");
+        store.complete_file(&file).await.unwrap();
+        let page = Page { most: 5, ..Page::default() };
+        assert_eq!(store.files(file.owner, ["batch", ""], page, 99).await.unwrap(), std::slice::from_ref(&file));
+        assert_eq!(store.bytes_of_key(file.key_id, 99).await.unwrap(), 65_536);
+        assert_eq!(store.file([3; 16], file.id, 0).await.unwrap(), None);
+        assert_eq!(store.file(file.owner, file.id, 100).await.unwrap(), None);
+        begin(store, 1).await;
+        assert_eq!(store.files_to_purge(100).await.unwrap(), []);
+        store.end(ID, &[None, None], 100, 200).await.unwrap();
+        assert_eq!(store.files_to_purge(100).await.unwrap(), [(file.id, Some(0))]);
+        assert_eq!(store.purged_among(&[file.id]).await.unwrap().len(), 0);
+        store.note_purged(file.id, 100).await.unwrap();
+        assert_eq!(store.purged_among(&[file.id, ID]).await.unwrap(), [file.id]);
+        assert_eq!((store.forget_files(101).await.unwrap(), store.forget_batches(201).await.unwrap()), (1, 1));
+    })
+    .await;
+}
+
+#[test]
+fn the_estimate_goes_by_the_length_of_prompts_and_the_number_of_answers() {
+    let (here, at_service) = (Costs { prompts: 100, answers: 200 }, Costs { prompts: 50, answers: 100 });
+    let totals =
+        Totals { answered: 100, bytes: 1_000, answered_bytes: 1_000, cost: 300, here, at_service, ..Totals::default() };
+    let terms = Terms { lines: 300, bytes: 11_000, ..Terms::default() };
+    let mut batch = Batch { terms, progress: Progress { totals, ..Progress::default() }, ..Batch::default() };
+    assert_eq!(batch.estimate(), Some(300 + 1_000 + 400));
+    batch.progress.service = Some("there".to_owned());
+    assert_eq!(batch.estimate(), Some(300 + 500 + 200));
+    batch.progress.totals.answered = 99;
+    assert_eq!(batch.estimate(), None);
+}

@@ -1,0 +1,308 @@
+//! Batches and their files at one node: as the SDKs use them, their callers' alone, behind people's requests, and to their ends.
+
+mod budgets;
+mod nodes;
+mod services;
+mod tables;
+
+use crate::rig::{PATIENCE, app, begin_at, client_with, served, sized, until, usage_rows};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::time::Duration;
+use support::{ChatReply, GatewayClient, Reply, Script};
+
+const CHAT: &str = "/v1/chat/completions";
+
+/// So many lines, each of which reserves a hundred tokens.
+fn lines(count: usize) -> String {
+    let line = |at| json!({ "custom_id": format!("l{at}"), "method": "POST", "url": CHAT, "body": sized("m", &format!("l{at}"), 100) });
+    (0..count).map(|at| format!("{}\n", line(at))).collect()
+}
+
+async fn send_file(client: &GatewayClient, purpose: &str, content: &str) -> ChatReply {
+    let field = |name: &str| format!("--b\r\nContent-Disposition: form-data; name={name}\r\n\r\n");
+    let form =
+        format!("{}{purpose}\r\n{}{content}\r\n--b--\r\n", field("purpose"), field("file; filename=\"in.jsonl\""));
+    let request = client.request(Method::POST, "/v1/files").header("content-type", "multipart/form-data; boundary=b");
+    client.send(request.body(form)).await.unwrap()
+}
+
+async fn upload(client: &GatewayClient, content: &str) -> String {
+    let reply = send_file(client, "batch", content).await;
+    assert_eq!(reply.status, 200, "{}", reply.json());
+    reply.json()["id"].as_str().unwrap().to_owned()
+}
+
+async fn call(client: &GatewayClient, method: Method, path: &str) -> ChatReply {
+    client.send(client.request(method, path)).await.unwrap()
+}
+
+async fn create_with(client: &GatewayClient, content: &str, window: &str, headers: &[(&str, &str)]) -> ChatReply {
+    let wanted =
+        json!({ "input_file_id": upload(client, content).await, "endpoint": CHAT, "completion_window": window });
+    let request = headers
+        .iter()
+        .fold(client.request(Method::POST, "/v1/batches"), |request, (name, value)| request.header(*name, *value));
+    client.send(request.json(&wanted)).await.unwrap()
+}
+
+/// Makes a batch, and gives its address.
+async fn create(client: &GatewayClient, content: &str) -> String {
+    address(&create_with(client, content, "24h", &[]).await)
+}
+
+fn address(made: &ChatReply) -> String {
+    assert_eq!(made.status, 200, "{}", made.json());
+    format!("/v1/batches/{}", made.json()["id"].as_str().unwrap())
+}
+
+/// The batch, once it is so.
+async fn when(client: &GatewayClient, batch: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+    let (began, mut shown) = (tokio::time::Instant::now(), Value::Null);
+    while began.elapsed() < 2 * PATIENCE {
+        shown = call(client, Method::GET, batch).await.json();
+        if is_so(&shown) {
+            return shown;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("it never came to be so: {shown}");
+}
+
+fn has_ended(batch: &Value) -> bool {
+    matches!(batch["status"].as_str(), Some("completed" | "failed" | "expired" | "cancelled"))
+        || batch["processing_status"] == "ended"
+}
+
+async fn ended(client: &GatewayClient, batch: &str) -> Value {
+    when(client, batch, has_ended).await
+}
+
+async fn json_lines(client: &GatewayClient, path: &str) -> Vec<Value> {
+    let reply = call(client, Method::GET, path).await;
+    assert_eq!(reply.status, 200, "{}", reply.json());
+    reply.body.split_inclusive(|byte| *byte == b'\n').map(|line| serde_json::from_slice(line).unwrap()).collect()
+}
+
+/// Its answers and its errors, which are one result for each of its lines.
+async fn results(client: &GatewayClient, batch: &Value) -> [Vec<Value>; 2] {
+    let mut both = [Vec::new(), Vec::new()];
+    for (found, file) in both.iter_mut().zip(["output_file_id", "error_file_id"]) {
+        if let Some(file) = batch[file].as_str() {
+            *found = json_lines(client, &format!("/v1/files/{file}/content")).await;
+        }
+    }
+    let number = |result: &Value| result["custom_id"].as_str().unwrap()[1..].parse::<u64>().unwrap();
+    let mut numbers: Vec<u64> = both.iter().flatten().map(number).collect();
+    numbers.sort_unstable();
+    assert!(numbers.iter().copied().eq(0..batch["request_counts"]["total"].as_u64().unwrap()), "{batch}");
+    assert_eq!(
+        (&batch["request_counts"]["completed"], &batch["request_counts"]["failed"]),
+        (&json!(both[0].len()), &json!(both[1].len()))
+    );
+    both
+}
+
+#[tokio::test]
+async fn each_line_has_its_answer_or_its_error_and_is_booked_in_the_session_of_its_batch() {
+    let script = Script::from(Reply::tokens(5)).on_body("\"l1\"", Reply::status(400));
+    let once = support::Rule {
+        body_contains: Some("\"l2\"".to_owned()),
+        times: Some(2),
+        ..support::Rule::every(Reply::status(500))
+    };
+    let app = app().pool("m", |pool| pool.concurrent(4)).script(script.rule(once)).start().await.unwrap();
+    let made = create_with(&app.client, &lines(40), "24h", &[("x-tokligence-tag", "evals")]).await;
+    let batch = ended(&app.client, &address(&made)).await;
+    assert_eq!((&batch["status"], &batch["usage"]["output_tokens"]), (&json!("completed"), &json!(39 * 5)), "{batch}");
+    let [answers, errors] = results(&app.client, &batch).await;
+    assert_eq!(
+        (&errors[0]["custom_id"], &errors[0]["response"]["status_code"], errors.len()),
+        (&json!("l1"), &json!(400), 1)
+    );
+    assert_eq!(answers[1]["custom_id"], "l2", "it was tried again, and stands at its place");
+    assert_eq!(answers[1]["response"]["body"]["object"], "chat.completion");
+    assert!(app.upstream.stats().peak_in_flight <= 4);
+    let session = batch["tokligence"]["session_id"].as_str().unwrap();
+    for row in usage_rows(&app.client, 42).await {
+        assert_eq!((row["session_id"].as_str(), row["tag"].as_str()), (Some(session), Some("evals")), "{row}");
+    }
+}
+
+#[tokio::test]
+async fn files_and_batches_are_their_callers_alone_and_a_deleted_file_leaves_the_disk() {
+    let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
+    // More than one piece, with a line across their border.
+    let content = format!("{}{}", " \n".repeat((1 << 19) - 20), lines(2));
+    let batch = ended(&app.client, &create(&app.client, &content).await).await;
+    assert_eq!(batch["request_counts"]["completed"], 2);
+    let [input, output] =
+        ["input_file_id", "output_file_id"].map(|file| format!("/v1/files/{}", batch[file].as_str().unwrap()));
+    assert!(call(&app.client, Method::GET, &format!("{input}/content")).await.body == content);
+
+    let other = client_with(&app, json!({ "name": "other" })).await;
+    let own = format!("/v1/batches/{}", batch["id"].as_str().unwrap());
+    for (method, path) in [
+        (Method::GET, own.clone()),
+        (Method::POST, format!("{own}/cancel")),
+        (Method::GET, format!("{output}/content")),
+        (Method::DELETE, input.clone()),
+    ] {
+        assert_eq!(call(&other, method, &path).await.status, 404, "{path}");
+    }
+    for list in ["/v1/files", "/v1/batches"] {
+        assert_eq!(call(&other, Method::GET, list).await.json()["data"], json!([]));
+        assert_eq!(call(&other.with_key("tok_wrong"), Method::GET, list).await.status, 401);
+    }
+    let wanted = json!({ "input_file_id": batch["input_file_id"], "endpoint": CHAT });
+    assert_eq!(other.send(other.request(Method::POST, "/v1/batches").json(&wanted)).await.unwrap().status, 404);
+
+    let folder = app.gateway.data_dir().join("files").join(&input["/v1/files/file-".len()..]);
+    assert!(!String::from_utf8_lossy(&std::fs::read(folder.join("1")).unwrap()).contains("messages"), "it is sealed");
+    assert_eq!(call(&app.client, Method::DELETE, &input).await.json()["deleted"], true);
+    assert_eq!(call(&app.client, Method::GET, &input).await.status, 404);
+    until(async || !folder.exists()).await;
+}
+
+#[tokio::test]
+async fn people_behind_one_key_do_not_see_each_others_batches_and_pay_for_their_own() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let client = client_with(&app, json!({ "name": "chat", "people_by": "x-person" })).await;
+    let wanted = json!({ "requests": [{ "custom_id": "a", "params": sized("m", "x", 50) }] });
+    let request = |method, path: &str, person| client.request(method, path).header("x-person", person);
+    let made = client.send(request(Method::POST, "/v1/messages/batches", "ann").json(&wanted)).await.unwrap().json();
+    let path = format!("/v1/messages/batches/{}", made["id"].as_str().unwrap());
+    for (person, status) in [("ann", 200), ("bob", 404)] {
+        assert_eq!(client.send(request(Method::GET, &path, person)).await.unwrap().status, status);
+    }
+    assert!(usage_rows(&app.client, 1).await[0]["user_id"].is_string());
+    assert_eq!(app.upstream.calls()[0].header("x-person"), None);
+}
+
+#[tokio::test]
+async fn what_is_wrong_or_too_large_is_refused_before_any_line_runs() {
+    let app = app().pool("m", |pool| pool).set("batches.max_key_mb", 4).start().await.unwrap();
+    let wrong = format!("{}no json\n{}", lines(1), lines(2).replace("\"m\"", "\"other\""));
+    let batch = create_with(&app.client, &wrong, "24h", &[]).await.json();
+    let problems: Vec<_> = batch["errors"]["data"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| (one["code"].clone(), one["line"].clone()))
+        .collect();
+    let expected = [("invalid_json_line", 2), ("duplicate_custom_id", 3), ("model_not_found", 4)];
+    assert_eq!(
+        (&batch["status"], problems),
+        (&json!("failed"), expected.map(|(code, line)| (json!(code), json!(line))).to_vec())
+    );
+    assert_eq!(create_with(&app.client, &lines(1), "8d", &[]).await.json()["error"]["param"], "completion_window");
+    assert_eq!(send_file(&app.client, "fine-tune", "x").await.json()["error"]["param"], "purpose");
+    let many: String = (0..=50_000)
+        .map(|at| {
+            format!("{{\"custom_id\":\"{at}\",\"body\":{{\"model\":\"m\",\"messages\":[],\"x\":\"{at:030}\"}}}}\n")
+        })
+        .collect();
+    assert_eq!(create_with(&app.client, &many, "24h", &[]).await.json()["errors"]["data"][0]["code"], "too_many_tasks");
+    assert_eq!(send_file(&app.client, "batch", "x").await.error_code(), "storage_limit_reached");
+    assert_eq!(app.upstream.stats().requests, 0);
+}
+
+#[tokio::test]
+async fn a_person_of_the_last_priority_waits_for_no_line_but_those_that_run() {
+    let app = app().pool("m", |pool| pool.concurrent(2)).set("scheduling.aging_quantum_ms", 20);
+    let app = app.set("scheduling.policy", "weighted_fair").script(Reply::tokens(1).held()).start().await.unwrap();
+    let batch = create(&app.client, &lines(30)).await;
+    app.upstream.in_flight(2).await;
+    // By then its lines have waited for many times what lets others rise.
+    let forecast = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
+    assert_eq!(forecast["tokligence"]["forecast"]["past_weeks"], 0);
+    let people: Vec<_> = (0..5).map(|_| begin_at(&app.client, 9, sized("m", "person", 50))).collect();
+    crate::rig::waiting(&app.client, 5).await;
+    for arrived in 3..=8 {
+        app.upstream.release(1);
+        app.upstream.arrived(arrived).await;
+    }
+    assert_eq!(served(&app.upstream)[2..7], ["person"; 5]);
+    app.upstream.open();
+    assert!(crate::rig::replies(people).await.iter().all(|reply| reply.status == 200));
+    assert_eq!(ended(&app.client, &batch).await["request_counts"]["completed"], 30);
+}
+
+#[tokio::test]
+async fn lines_leave_room_in_the_limits_of_their_caller() {
+    let app =
+        app().pool("m", |pool| pool).script(Script::from(Reply::tokens(1).held()).on_body("person", Reply::tokens(1)));
+    let app = app.start().await.unwrap();
+    let client = client_with(&app, json!({ "name": "both", "concurrency": 4, "rps": 20 })).await;
+    let batch = create(&client, &lines(60)).await;
+    app.upstream.in_flight(3).await;
+    when(&client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
+    assert_eq!(client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    app.upstream.open();
+    app.upstream.arrived(40).await;
+    for _ in 0..5 {
+        assert_eq!(client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    }
+    assert_eq!(ended(&client, &batch).await["request_counts"]["completed"], 60);
+}
+
+#[tokio::test]
+async fn a_batch_that_is_cancelled_or_expires_keeps_what_ran_and_pays_for_nothing_else() {
+    for (window, status, code) in [("24h", "cancelled", "batch_cancelled"), ("3s", "expired", "batch_expired")] {
+        let app = app().pool("m", |pool| pool.concurrent(2)).script(Reply::tokens(1).held()).start().await.unwrap();
+        let batch = address(&create_with(&app.client, &lines(50), window, &[]).await);
+        app.upstream.in_flight(2).await;
+        if status == "cancelled" {
+            assert_eq!(
+                call(&app.client, Method::POST, &format!("{batch}/cancel")).await.json()["status"],
+                "cancelling"
+            );
+        }
+        when(&app.client, &batch, |batch| batch["status"] != "in_progress").await;
+        // Each node hears of it within a second.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        app.upstream.open();
+        let batch = ended(&app.client, &batch).await;
+        let [answers, errors] = results(&app.client, &batch).await;
+        assert_eq!((&batch["status"], answers.len(), app.upstream.stats().requests), (&json!(status), 2, 2));
+        assert!(errors.iter().all(|error| error["error"]["code"] == code && error["response"].is_null()));
+        assert!(batch[format!("{status}_at")].is_u64());
+    }
+}
+
+#[tokio::test]
+async fn message_batches_run_on_any_model_and_admins_see_and_cancel_them() {
+    let app = app()
+        .pool("m", |pool| pool.concurrent(1))
+        .script(Script::from(Reply::tokens(3)).on_body("stuck", Reply::tokens(3).held()));
+    let app = app.start().await.unwrap();
+    let make = async |texts: &[&str]| {
+        let requests: Vec<_> =
+            texts.iter().map(|text| json!({ "custom_id": text, "params": sized("m", text, 50) })).collect();
+        let body = serde_json::to_string_pretty(&json!({ "requests": requests })).unwrap();
+        app.client.send(app.client.request(Method::POST, "/v1/messages/batches").body(body)).await.unwrap()
+    };
+    let twice = make(&["a", "a"]).await;
+    assert_eq!((twice.status, &twice.json()["error"]["type"]), (400, &json!("invalid_request_error")));
+    let path = format!("/v1/messages/batches/{}", make(&["a", "b"]).await.json()["id"].as_str().unwrap());
+    let batch = ended(&app.client, &path).await;
+    let found = json_lines(&app.client, batch["results_url"].as_str().unwrap()).await;
+    assert_eq!((&found[1]["custom_id"], &found[1]["result"]["message"]["type"]), (&json!("b"), &json!("message")));
+    assert_eq!(call(&app.client, Method::GET, "/v1/files").await.json()["data"], json!([]));
+    assert_eq!(call(&app.client, Method::DELETE, &path).await.json()["type"], "message_batch_deleted");
+    assert_eq!(call(&app.client, Method::GET, &path).await.status, 404);
+
+    let person = begin_at(&app.client, 5, sized("m", "stuck", 50));
+    app.upstream.in_flight(1).await;
+    let id = make(&["c"]).await.json()["id"].as_str().unwrap().to_owned();
+    let listed = crate::command::done(&app.gateway, &["batch", "list", "--all-keys"]).await;
+    assert_eq!((&listed[0]["id"], &listed[0]["status"]), (&json!(id), &json!("in_progress")));
+    let page = crate::console::signed_in(&app).await.get("/console/requests/batches").await.1;
+    assert!(page.contains(&format!("delete /batches/{id}")) && page.contains("0 of 1"), "{page}");
+    crate::command::done(&app.gateway, &["batch", "cancel", &id, "--all-keys"]).await;
+    let batch = ended(&app.client, &format!("/v1/messages/batches/{id}")).await;
+    assert_eq!(batch["request_counts"]["canceled"], 1);
+    let found = json_lines(&app.client, batch["results_url"].as_str().unwrap()).await;
+    assert_eq!(found, [json!({ "custom_id": "c", "result": { "type": "canceled" } })]);
+    person.abort();
+}

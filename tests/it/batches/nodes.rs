@@ -1,0 +1,269 @@
+//! Batches over three nodes that die, and over a database that does. `make batches` runs the first test at its whole length.
+
+use super::{address, call, create, create_with, ended, has_ended, lines, results, upload, when};
+use crate::rig::{GATEWAYD, app, report, served, sized, until};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, Reply, clock};
+use tokio::time::{Instant, sleep};
+
+/// The model's limit, and what people ask in turn of it, each for so long. Units: requests a second.
+const LIMIT: u32 = 80;
+const PEOPLE: [u32; 4] = [4, 24, 56, 12];
+const PHASE: Duration = Duration::from_secs(3);
+
+/// People's requests, until it is dropped.
+struct People {
+    clients: Arc<Mutex<Vec<GatewayClient>>>,
+    /// How long each waited for capacity, in milliseconds.
+    waits: Arc<Mutex<Vec<f64>>>,
+    asking: tokio::task::JoinHandle<()>,
+}
+
+impl People {
+    fn begin(cluster: &Cluster, key: &str) -> Self {
+        let (clients, waits) = (Arc::new(Mutex::new(cluster.clients.clone())), Arc::<Mutex<Vec<f64>>>::default());
+        let (known, noted, key) = (clients.clone(), waits.clone(), key.to_owned());
+        let asking = tokio::spawn(async move {
+            let mut next = Instant::now();
+            let gaps = PEOPLE
+                .iter()
+                .cycle()
+                .flat_map(|rate| (0..rate * PHASE.as_secs() as u32).map(|_| Duration::from_secs(1) / *rate));
+            for (count, gap) in gaps.enumerate() {
+                next += gap;
+                tokio::time::sleep_until(next).await;
+                let (clients, noted, key) = (known.lock().unwrap().clone(), noted.clone(), key.clone());
+                tokio::spawn(async move {
+                    // As a balancer does, where a node is dead.
+                    for node in 0..3 {
+                        if let Ok(reply) =
+                            clients[(count + node) % 3].with_key(&key).chat(&sized("m", "person", 100)).await
+                        {
+                            return noted.lock().unwrap().push(if reply.status == 200 {
+                                reply.queue_wait_ms()
+                            } else {
+                                f64::INFINITY
+                            });
+                        }
+                    }
+                });
+            }
+        });
+        Self { clients, waits, asking }
+    }
+
+    /// The median and the 90th, 95th and 99th percentile since it was last asked.
+    fn take_waits(&self) -> [f64; 4] {
+        let mut waits = std::mem::take(&mut *self.waits.lock().unwrap());
+        waits.sort_by(f64::total_cmp);
+        [50, 90, 95, 99].map(|percent| waits[waits.len() * percent / 100])
+    }
+}
+
+impl Drop for People {
+    fn drop(&mut self) {
+        self.asking.abort();
+    }
+}
+
+/// Kills the next node, which is the leader every other time, and starts it again.
+async fn kill(cluster: &mut Cluster, people: &People, count: usize) {
+    let leader = cluster.leader().await.unwrap();
+    let victim = if count.is_multiple_of(2) { leader } else { leader % 3 + 1 };
+    cluster.nodes[victim - 1].kill9().await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    cluster.restart(victim).await.unwrap();
+    people.clients.lock().unwrap().clone_from(&cluster.clients);
+}
+
+async fn booked(client: &GatewayClient, key: &str) -> u64 {
+    let sums = client.admin(Method::GET, "/usage/summary?by=key", None).await.unwrap().1;
+    let own = sums["sums"].as_array().into_iter().flatten().find(|sum| sum["name"] == key);
+    own.and_then(|sum| sum["calls"].as_u64()).unwrap_or(0)
+}
+
+#[tokio::test]
+async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_in_turn() {
+    let whole: Option<usize> = std::env::var("BATCH_LINES").ok().map(|lines| lines.parse().unwrap());
+    let (count, between_kills) = (whole.unwrap_or(800), Duration::from_secs(if whole.is_some() { 25 } else { 4 }));
+    let server = PostgresServer::start().unwrap();
+    let cluster = ClusterBuilder::new(GATEWAYD, 3)
+        .pool("m", |pool| pool.rps(LIMIT))
+        .script(Reply::tokens(5).head_delay(Duration::from_millis(200)));
+    let mut cluster = cluster.set("identity.database_url", server.create("batches").unwrap()).start().await.unwrap();
+    let people = People::begin(&cluster, &cluster.clients[0].create_key(&json!({ "name": "people" })).await.unwrap());
+    let mut without = None;
+    if whole.is_some() {
+        for count in 0..4 {
+            sleep(between_kills).await;
+            kill(&mut cluster, &people, count).await;
+        }
+        without = Some(people.take_waits());
+    }
+
+    let batch = create(&cluster.clients[0], &lines(count)).await;
+    let (began_us, mut last_kill, mut kills, mut forecasts) = (clock::boot_us(), Instant::now(), 0, Vec::new());
+    let shown = loop {
+        let shown = call(&cluster.clients[kills % 3], Method::GET, &batch).await.json();
+        if has_ended(&shown) {
+            break shown;
+        }
+        assert!(clock::since(began_us).as_secs() < 60 + count as u64 / 20, "{shown}");
+        if last_kill.elapsed() >= between_kills {
+            forecasts.push(shown["tokligence"]["forecast"].clone());
+            kill(&mut cluster, &people, kills).await;
+            (last_kill, kills) = (Instant::now(), kills + 1);
+        }
+        sleep(Duration::from_millis(250)).await;
+    };
+    let with = people.take_waits();
+    drop(people);
+
+    let [answers, errors] = results(&cluster.clients[0], &shown).await;
+    assert!(kills >= 1 && errors.iter().all(|error| error["error"]["code"] == "request_lost"), "{errors:?}");
+    let mut calls: HashMap<String, u64> = HashMap::new();
+    served(&cluster.upstream)
+        .into_iter()
+        .filter(|text| text != "person")
+        .for_each(|text| *calls.entry(text).or_default() += 1);
+    let made: u64 = calls.values().sum();
+    assert!(answers.len() + 5 > count && calls.values().all(|calls| *calls <= 2));
+    until(async || booked(&cluster.clients[0], "test").await >= made).await;
+
+    // From its first line to the last one that waited for capacity.
+    let all = cluster.upstream.calls();
+    let of_lines: Vec<u64> = all
+        .iter()
+        .filter(|call| call.json()["messages"][0]["content"] != "person")
+        .map(|call| call.arrived_us)
+        .collect();
+    let time = of_lines[0]..of_lines[of_lines.len() - 1];
+    let seconds = (time.end - time.start) as f64 / 1e6;
+    let used = all.iter().filter(|call| time.contains(&call.arrived_us)).count() as f64 / (f64::from(LIMIT) * seconds);
+    let end = jiff::Timestamp::from_second(shown["completed_at"].as_i64().unwrap()).unwrap();
+    let at = |forecast: &Value, which: &str| forecast[which].as_str().map(|at| at.parse::<jiff::Timestamp>().unwrap());
+    let held =
+        forecasts.iter().filter(|one| at(one, "earliest") <= Some(end) && Some(end) <= at(one, "latest")).count();
+    report(&format!(
+        "{count} lines in {seconds:.0} s, {kills} kills: {} answers, {} errors, {} calls made again; {:.1} % of the limit used; people waited \
+         {with:?} ms (median, 90, 95, 99 %), without the batch {without:?}; {held} of {} forecasts held the end",
+        answers.len(),
+        errors.len(),
+        made as usize - calls.len(),
+        100.0 * used,
+        forecasts.len(),
+    ));
+    if let Some(without) = without {
+        assert!(used >= 0.95 && with[1] <= without[1] + 10.0);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_stays_dead_loses_no_file_and_its_calls_are_made_again_once() {
+    let cluster =
+        ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("batches.max_concurrent_without_limits", 2);
+    let mut cluster = cluster.script(Reply::tokens(1).held()).start().await.unwrap();
+    let victim = cluster.leader().await.unwrap() - 1;
+    let file = upload(&cluster.clients[victim], "kept").await;
+    let holders = |cluster: &Cluster| {
+        let has = |node: &&support::GatewayProcess| {
+            node.data_dir().join("files").join(&file["file-".len()..]).join("0").exists()
+        };
+        cluster.nodes.iter().filter(has).count()
+    };
+    assert_eq!(holders(&cluster), 2);
+    let batch = create(&cluster.clients[victim], &lines(200)).await;
+    cluster.upstream.in_flight(6).await;
+    cluster.nodes[victim].kill9().await.unwrap();
+    cluster.upstream.open();
+    let client = &cluster.clients[(victim + 1) % 3];
+    let batch = ended(client, &batch).await;
+    assert_eq!((results(client, &batch).await[0].len(), cluster.upstream.stats().requests), (200, 202));
+    for node in [1, 2] {
+        assert_eq!(
+            call(&cluster.clients[(victim + node) % 3], Method::GET, &format!("/v1/files/{file}/content")).await.body,
+            "kept"
+        );
+    }
+    // It gets its second place again.
+    let mended = async {
+        while holders(&cluster) < 3 {
+            sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(45), mended).await.unwrap();
+    cluster.restart(victim + 1).await.unwrap();
+    until(async || booked(&cluster.clients[0], "test").await == 202).await;
+}
+
+#[tokio::test]
+async fn a_line_that_is_lost_twice_has_an_error_and_a_node_that_stops_loses_none() {
+    let mut app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
+    let batch = create(&app.client, &lines(1)).await;
+    for calls in 1..=2 {
+        app.upstream.arrived(calls).await;
+        app.gateway.kill9().await.unwrap();
+        app.restart().await.unwrap();
+    }
+    let batch = ended(&app.client, &batch).await;
+    assert_eq!(results(&app.client, &batch).await[1][0]["error"]["code"], "request_lost");
+    assert_eq!(app.upstream.stats().requests, 2);
+
+    let batch = create(&app.client, &lines(20)).await;
+    app.upstream.arrived(3).await;
+    app.gateway.sigterm().unwrap();
+    sleep(Duration::from_millis(300)).await;
+    app.upstream.open();
+    app.gateway.wait_exit(crate::rig::PATIENCE).await.unwrap();
+    assert_eq!(app.upstream.stats().requests, 3);
+    app.restart().await.unwrap();
+    assert_eq!(
+        (&ended(&app.client, &batch).await["request_counts"]["completed"], app.upstream.stats().requests),
+        (&json!(20), 22)
+    );
+}
+
+#[tokio::test]
+async fn past_weeks_make_the_forecast_and_a_database_that_fails_costs_no_call() {
+    let mut server = PostgresServer::start().unwrap();
+    let app = app().pool("m", |pool| pool.rps(20)).set("identity.database_url", server.create("batches").unwrap());
+    let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
+    // A week ago people asked 19 times a second, all day long.
+    let last_week = "INSERT INTO usage_groups (key_id, user_id, team_id, model, provider, tag, last_day) VALUES ('k', '', '', 'm', 'm', '', 0); \
+        INSERT INTO usage_quarters SELECT extract(epoch FROM now())::bigint / 900 - 7 * 96 + later, id, 0, 19 * 900, 0, 0, 0, 0, 0, 0, 0 \
+        FROM usage_groups, generate_series(-8, 104) AS later";
+    server.sql("batches", last_week).unwrap();
+    let batch = address(&create_with(&app.client, &lines(120), "1m", &[]).await);
+    let shown = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
+    let forecast = &shown["tokligence"]["forecast"];
+    let likely = forecast["likely"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap().as_second()
+        - shown["created_at"].as_i64().unwrap();
+    assert!((120..150).contains(&likely) && forecast["past_weeks"] == 1 && forecast["is_in_time"] == false, "{shown}");
+
+    app.upstream.arrived(20).await;
+    server.kill().unwrap();
+    app.upstream.open();
+    assert_eq!(call(&app.client, Method::GET, &batch).await.status, 503);
+    assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    sleep(Duration::from_secs(6)).await;
+    server.restart().unwrap();
+    let batch = ended(&app.client, &batch).await;
+    assert_eq!((results(&app.client, &batch).await[0].len(), app.upstream.stats().requests), (120, 121));
+}
+
+#[tokio::test]
+async fn with_a_database_of_its_own_the_node_that_knows_the_key_runs_the_batch() {
+    let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(4)).start().await.unwrap();
+    let node = &mut cluster.nodes[2];
+    node.kill9().await.unwrap();
+    node.set_config(node.config().unwrap().clone().set("identity.database_url", ""));
+    cluster.restart(3).await.unwrap();
+    cluster.leader().await.unwrap();
+    let client = cluster.clients[2].with_key(&cluster.clients[2].create_key(&json!({ "name": "here" })).await.unwrap());
+    let batch = ended(&client, &create(&client, &lines(30)).await).await;
+    assert_eq!(results(&client, &batch).await[0].len(), 30);
+}

@@ -1,0 +1,122 @@
+//! Lines at a provider's batch service. The provider is another gateway, whose routes the official SDKs are run against (`make sdk`).
+
+use super::budgets::CENT;
+use super::{address, call, create, create_with, ended, lines, results, when};
+use crate::people::done;
+use crate::rig::{app, client_with, sized, until, usage_rows};
+use reqwest::Method;
+use serde_json::{Value, json};
+use support::{Reply, Script, TestApp};
+
+/// A line costs ten cents, and five at the batch service.
+const PRICE: [&str; 9] = [
+    "price",
+    "set",
+    "m",
+    "--input-usd-per-million",
+    "10000",
+    "--output-usd-per-million",
+    "10000",
+    "--rate",
+    "class=batch,input=5000,output=5000",
+];
+
+async fn before(provider: &TestApp, dialect: &'static str) -> TestApp {
+    let (url, key) = (format!("{}/v1", provider.gateway.base_url()), provider.client.key().to_owned());
+    let app = app()
+        .pool("m", move |pool| pool.concurrent(1).set("base_url", url).set("api_key", key).set("dialect", dialect));
+    let app = app.start().await.unwrap();
+    done(&app, &PRICE).await;
+    app
+}
+
+async fn provider(script: impl Into<Script>) -> TestApp {
+    app().pool("m", |pool| pool.concurrent(4)).script(script).start().await.unwrap()
+}
+
+fn answer() -> Reply {
+    Reply::tokens(5).prompt_tokens(5)
+}
+
+async fn batches_at(provider: &TestApp) -> Vec<Value> {
+    done(provider, &["batch", "list", "--all-keys"]).await.as_array().unwrap().clone()
+}
+
+#[tokio::test]
+async fn lines_go_there_at_half_the_price_in_either_dialect_unless_the_time_is_short() {
+    for dialect in ["openai", "anthropic"] {
+        let provider = provider(Script::from(answer()).on_body("l110", Reply::status(400))).await;
+        let app = before(&provider, dialect).await;
+        let batch = ended(&app.client, &create(&app.client, &lines(140)).await).await;
+        let [answers, errors] = results(&app.client, &batch).await;
+        assert_eq!(
+            (&answers[120]["response"]["body"]["object"], errors.len()),
+            (&json!("chat.completion"), 1),
+            "{errors:?}"
+        );
+        assert_eq!(batch["tokligence"]["provider_service"]["answered"], 39, "{batch}");
+        // The first hundred run at once, for the estimate.
+        let cost = (100 * 10 + 39 * 5) * CENT;
+        assert_eq!((&batch["tokligence"]["cost_nano_usd"], provider.upstream.stats().requests), (&json!(cost), 140));
+        let rows = usage_rows(&app.client, 140).await;
+        assert_eq!(rows.iter().map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum::<u64>(), cost);
+
+        let soon = ended(&app.client, &address(&create_with(&app.client, &lines(3), "1h", &[]).await)).await;
+        assert_eq!(
+            (&soon["tokligence"]["provider_service"], &soon["tokligence"]["cost_nano_usd"]),
+            (&Value::Null, &json!(30 * CENT))
+        );
+    }
+}
+
+#[tokio::test]
+async fn they_hold_their_money_and_no_capacity_and_are_paid_once_though_their_node_dies() {
+    let provider = provider(Script::from(answer().held()).on_body("person", answer())).await;
+    let mut app = before(&provider, "openai").await;
+    let key = client_with(&app, json!({ "name": "evals", "budget_usd": 100 })).await.key().to_owned();
+    let batch = create(&app.client.with_key(&key), &lines(3)).await;
+    provider.upstream.in_flight(3).await;
+    let quota =
+        async |app: &TestApp, what: &str| done(app, &["quota", "show", "key:evals"]).await["quotas"][0][what].clone();
+    assert_eq!(quota(&app, "held").await, 300 * CENT);
+    assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    // The database hears of the provider's batch right after the provider.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    app.gateway.kill9().await.unwrap();
+    app.restart().await.unwrap();
+    provider.upstream.open();
+    let batch = ended(&app.client.with_key(&key), &batch).await;
+    assert_eq!(
+        (&batch["tokligence"]["provider_service"]["answered"], batches_at(&provider).await.len()),
+        (&json!(3), 1)
+    );
+    until(async || quota(&app, "used").await == 15 * CENT && quota(&app, "held").await == 0).await;
+}
+
+#[tokio::test]
+async fn what_the_provider_has_answered_of_a_cancelled_batch_is_booked_and_given() {
+    let provider = provider(answer().held()).await;
+    let app = before(&provider, "openai").await;
+    let batch = create(&app.client, &lines(10)).await;
+    provider.upstream.in_flight(4).await;
+    call(&app.client, Method::POST, &format!("{batch}/cancel")).await;
+    until(async || batches_at(&provider).await[0]["status"] == "cancelling").await;
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    provider.upstream.open();
+    let batch = ended(&app.client, &batch).await;
+    let [answers, errors] = results(&app.client, &batch).await;
+    assert_eq!((answers.len(), &errors[0]["error"]["code"]), (4, &json!("batch_cancelled")));
+    assert_eq!(batch["tokligence"]["cost_nano_usd"], 20 * CENT);
+}
+
+#[tokio::test]
+async fn where_the_provider_has_no_such_service_the_lines_run_here_and_the_batch_says_so() {
+    let app = super::budgets::priced().await;
+    done(&app, &PRICE).await;
+    let batch = when(&app.client, &create(&app.client, &lines(5)).await, super::has_ended).await;
+    assert!(batch["tokligence"]["provider_service"]["ended"].as_str().unwrap().contains("status 404"), "{batch}");
+    assert_eq!(
+        (&batch["request_counts"]["completed"], &batch["tokligence"]["cost_nano_usd"]),
+        (&json!(5), &json!(50 * CENT))
+    );
+}

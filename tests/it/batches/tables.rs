@@ -1,0 +1,82 @@
+//! `gateway batch run`: from a table as people save it to its answers, whatever becomes of the terminal.
+
+use crate::command::{command, said};
+use crate::rig::{PATIENCE, app, served};
+use std::path::Path;
+use std::process::{Output, Stdio};
+use support::{Reply, TestApp};
+
+fn running(app: &TestApp, folder: &Path, more: &[&str]) -> tokio::process::Command {
+    let mut run = command(&[&["batch", "run", "prompts.csv", "--model", "m", "--out", "answers.csv"], more].concat());
+    run.current_dir(folder)
+        .env("TOKLIGENCE_ENDPOINT", app.gateway.base_url())
+        .env("TOKLIGENCE_API_KEY", app.client.key());
+    run.stdout(Stdio::piped()).stderr(Stdio::piped());
+    run
+}
+
+async fn run(app: &TestApp, folder: &Path, more: &[&str]) -> Output {
+    tokio::time::timeout(2 * PATIENCE, running(app, folder, more).output()).await.unwrap().unwrap()
+}
+
+fn with_prompts(content: &[u8]) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("prompts.csv"), content).unwrap();
+    folder
+}
+
+fn answers(folder: &Path) -> String {
+    std::fs::read_to_string(folder.join("answers.csv")).unwrap().trim_start_matches('\u{feff}').to_owned()
+}
+
+#[tokio::test]
+async fn a_table_gets_its_answers_however_it_was_saved_and_is_paid_for_once() {
+    let app = app().pool("m", |pool| pool).script(Reply::tokens(1).text("=yes")).start().await.unwrap();
+    let expected = "prompt,answer,error\n\"Größe, bitte\",'=yes,\nb,'=yes,\n";
+    for content in
+        ["prompt\n\"Größe, bitte\"\nb\n".as_bytes(), b"Reviews of May\r\n\r\nPrompt\r\nGr\xf6\xdfe, bitte\r\n\r\nb\r\n"]
+    {
+        let folder = with_prompts(content);
+        let ran = run(&app, folder.path(), &[]).await;
+        assert!(ran.status.success() && said(&ran).contains("2 of 2 prompts have their answers"), "{}", said(&ran));
+        assert_eq!((answers(folder.path()).as_str(), app.upstream.stats().requests), (expected, 2));
+    }
+    let folder = with_prompts(b"id;Review Text\n7;a\n8;\n");
+    let ran = run(&app, folder.path(), &[]).await;
+    assert!(ran.status.code() == Some(2) && said(&ran).contains("--column"), "{}", said(&ran));
+    run(&app, folder.path(), &["--column", "Review Text", "--system", "Be short."]).await;
+    assert_eq!(answers(folder.path()), "id,review_text,answer,error\n7,a,'=yes,\n8,,,this row has no prompt\n");
+    assert_eq!(served(&app.upstream)[2], "Be short.");
+}
+
+#[tokio::test]
+async fn it_goes_on_when_its_terminal_is_closed_and_after_it_was_killed() {
+    let app = app().pool("m", |pool| pool).script(Reply::tokens(1).text("yes").held()).start().await.unwrap();
+    let folder = with_prompts(b"prompt\na\nb\n");
+    let mut first = running(&app, folder.path(), &[]).spawn().unwrap();
+    app.upstream.in_flight(2).await;
+    first.kill().await.unwrap();
+    let mut second = running(&app, folder.path(), &[]).spawn().unwrap();
+    let mut told = tokio::io::BufReader::new(second.stderr.take().unwrap());
+    tokio::io::AsyncBufReadExt::read_line(&mut told, &mut String::new()).await.unwrap();
+    drop((told, second.stdout.take()));
+    let pid = rustix::process::Pid::from_raw(second.id().unwrap().cast_signed()).unwrap();
+    rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
+    app.upstream.open();
+    tokio::time::timeout(PATIENCE, second.wait()).await.unwrap().unwrap();
+    assert_eq!(
+        (answers(folder.path()).as_str(), app.upstream.stats().requests),
+        ("prompt,answer,error\na,yes,\nb,yes,\n", 2)
+    );
+}
+
+#[tokio::test]
+async fn after_a_refusal_the_same_command_with_more_money_asks_for_the_rest_alone() {
+    let app = super::budgets::priced().await;
+    let folder = with_prompts((0..200).fold("prompt\n".to_owned(), |all, at| format!("{all}p{at}\n")).as_bytes());
+    let ran = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
+    assert!(ran.status.code() == Some(1) && said(&ran).contains("would cost about $20."), "{}", said(&ran));
+    let ran = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
+    assert!(said(&ran).contains("200 of 200 prompts have their answers in answers.csv, for $20.00"), "{}", said(&ran));
+    assert_eq!(app.upstream.stats().requests, 200);
+}
