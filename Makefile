@@ -110,7 +110,7 @@ jepsen-previous: ## another commit's build for NEMESIS=upgrade (PREVIOUS=commit)
 agents: ## Claude Code, Codex, Gemini CLI and Copilot CLI against the gateway, in front of strict stand-ins (skipped without npm)
 	@CARGO="$(CARGO)" sh tests/agents/run.sh
 
-clouds: ## credentials of AWS from moto, and signatures checked by botocore (skipped when pip cannot install them)
+clouds: ## credentials of AWS and a bucket from moto, and signatures checked by botocore (skipped when pip cannot install them)
 	@CARGO="$(CARGO)" sh tests/clouds/run.sh
 
 frameworks: ## LangChain, Vercel's AI SDK and other client libraries against the gateway, in front of strict stand-ins (ONLY=name: that one)

@@ -3,7 +3,7 @@
 
 use crate::shared::{DAY_US, HOUR_US, SECOND_US};
 use engine::App;
-use ledger::model::{BucketLimit, PoolLimits};
+use ledger::model::{BucketLimit, PoolLimits, TenantLimits};
 use store::batches::{Batch, Forecast, HourOfUse};
 use store::config;
 
@@ -37,6 +37,14 @@ impl Limits {
         let of_targets = found.pool.targets.iter().map(|target| target.own_pool.as_deref().map_or(Self::NONE, of));
         let together = of_targets.reduce(|sum, one| sum.with(one, |sum, one| sum + one)).unwrap_or(Self::NONE);
         of(&found.pool.label).with(together, f64::min)
+    }
+
+    /// The tightest rates and requests in flight of a caller.
+    pub(crate) fn of_caller(tenants: &[TenantLimits]) -> Self {
+        let of = |&TenantLimits { tokens, requests, concurrent, .. }: &TenantLimits| {
+            Self::of(&PoolLimits { tokens, requests, concurrent, ..PoolLimits::default() })
+        };
+        tenants.iter().map(of).fold(Self::NONE, |least, one| least.with(one, f64::min))
     }
 
     fn of(limits: &PoolLimits) -> Self {
@@ -100,7 +108,9 @@ pub(crate) struct Outlook<'a> {
     /// Lines without a result.
     pub(crate) rest: u64,
     pub(crate) line: LineSize,
+    /// Those of the model, and those of the batch's key, user and team.
     pub(crate) limits: Limits,
+    pub(crate) of_caller: Limits,
     /// Lines that all nodes together run at once.
     pub(crate) at_once: u64,
     /// What people used in each past week, hour by hour from `first_hour` on; behind its end it begins anew.
@@ -143,11 +153,11 @@ impl Outlook<'_> {
             self.free(used).max(all * LEAST_FREE)
         };
         let pace = self.pace.filter(|_| !self.line.is_guess);
-        let correction = pace.map_or(1.0, |pace| (pace / free_at(self.now)).max(LEAST_FREE));
+        let correction = pace.map_or(1.0, |pace| if pace > 0.0 { pace / free_at(self.now) } else { LEAST_FREE });
         let (mut rest, mut gone) = (self.rest as f64, 0);
         while gone < HORIZON_US {
             let (at, left) = (self.now + gone, 0.5_f64.powf(gone as f64 / HOUR_US as f64 / fades_h));
-            let rate = (free_at(at) * (1.0 + (correction - 1.0) * left)).min(all) / SECOND_US as f64;
+            let rate = (free_at(at) * correction.powf(left)).min(all) / SECOND_US as f64;
             let step = STEP_US - at % STEP_US;
             if rate * step as f64 >= rest {
                 return gone + (rest / rate) as u64;
@@ -166,8 +176,9 @@ impl Outlook<'_> {
         let in_flight = seconds * if output >= 1.0 { written / output } else { calls };
         let each =
             [(read + written, input + output), (calls, 1.0), (read, input), (written, output), (in_flight, seconds)];
-        let fitting = self.limits.0.into_iter().zip(each).filter(|(_, (_, line))| *line > 0.0);
-        let fitting = fitting.map(|(limit, (people, line))| (limit - people).max(0.0) / line);
+        let limits = self.limits.0.into_iter().zip(self.of_caller.0);
+        let fitting = limits.zip(each).filter(|(_, (_, line))| *line > 0.0);
+        let fitting = fitting.map(|((limit, own), (people, line))| (limit - people).clamp(0.0, own) / line);
         fitting.fold(self.at_once as f64 / seconds, f64::min)
     }
 }
@@ -181,7 +192,9 @@ mod tests {
         let mut limits = Limits::NONE;
         limits.0[1] = 10.0;
         let line = LineSize { input: 10.0, output: 10.0, seconds: 1.0, is_guess: false };
-        let end = Outlook { now: 0, rest, line, limits, at_once: 100, weeks, first_hour: 0, pace }.forecast();
+        let end =
+            Outlook { now: 0, rest, line, limits, of_caller: Limits::NONE, at_once: 100, weeks, first_hour: 0, pace }
+                .forecast();
         [end.earliest, end.likely, end.latest].map(|at| (at as f64 / HOUR_US as f64 * 10.0).round() / 10.0)
     }
 
@@ -202,9 +215,10 @@ mod tests {
     #[test]
     fn its_own_pace_corrects_it() {
         assert_eq!(hours(36_000, &[], Some(5.0))[1], 2.0);
+        assert_eq!(hours(360, &[], Some(0.01))[1], 10.0, "also far below what the limit allows");
         let [_, quiet_today, _] = hours(36_000, &[busy(9)], Some(10.0));
-        assert!((1.0..1.2).contains(&quiet_today), "{quiet_today}");
+        assert!((1.0..1.4).contains(&quiet_today), "{quiet_today}");
         let [earliest, likely, latest] = hours(36_000, &[busy(0)], Some(0.0));
-        assert!(earliest < likely && (2.0..5.0).contains(&likely) && latest > 100.0, "{earliest} {likely} {latest}");
+        assert!(earliest < likely && (5.0..9.0).contains(&likely) && latest > 100.0, "{earliest} {likely} {latest}");
     }
 }

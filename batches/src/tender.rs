@@ -121,6 +121,7 @@ impl Tender {
             at_once: limits.lines_at_once(&shared.config).saturating_mul(progress.workers.len() as u64),
             weeks: if limits.is_none() { &[] } else { weeks },
             first_hour: *first_hour,
+            of_caller: Limits::of_caller(work.state().tenants.as_deref().unwrap_or_default()),
             limits,
             pace,
         };

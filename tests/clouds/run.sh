@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs aws.py with moto and botocore in a virtual environment that is thrown away. BIN=target/release takes binaries that are built already.
+# Runs aws.py and bucket.py with moto and botocore in a virtual environment that is thrown away. BIN=target/release takes binaries that are built already.
 set -eu
 cd "$(dirname "$0")/../.."
 
@@ -15,4 +15,6 @@ if [ -z "${BIN:-}" ]; then
     ${CARGO:-cargo} build --quiet -p tokligence-node --bins
     BIN=${CARGO_TARGET_DIR:-target}/debug
 fi
-PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/agents AWS_EC2_METADATA_DISABLED=true "$dir/venv/bin/python" tests/clouds/aws.py --bin "$BIN"
+for script in aws bucket; do
+    PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=tests/agents AWS_EC2_METADATA_DISABLED=true "$dir/venv/bin/python" tests/clouds/$script.py --bin "$BIN"
+done

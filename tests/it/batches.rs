@@ -40,10 +40,16 @@ async fn call(client: &GatewayClient, method: Method, path: &str) -> ChatReply {
 async fn create_with(client: &GatewayClient, content: &str, window: &str, headers: &[(&str, &str)]) -> ChatReply {
     let wanted =
         json!({ "input_file_id": upload(client, content).await, "endpoint": CHAT, "completion_window": window });
-    let request = headers
-        .iter()
-        .fold(client.request(Method::POST, "/v1/batches"), |request, (name, value)| request.header(*name, *value));
-    client.send(request.json(&wanted)).await.unwrap()
+    let request = client.request(Method::POST, "/v1/batches").json(&wanted);
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    // As the SDKs do, while the nodes find their leader.
+    for _ in 0..10 {
+        match client.send(request.try_clone().unwrap()).await.unwrap() {
+            reply if reply.status == 503 => tokio::time::sleep(Duration::from_secs(1)).await,
+            reply => return reply,
+        }
+    }
+    client.send(request).await.unwrap()
 }
 
 /// Makes a batch, and gives its address.
@@ -130,6 +136,27 @@ async fn each_line_has_its_answer_or_its_error_and_is_booked_in_the_session_of_i
 }
 
 #[tokio::test]
+async fn lines_may_be_embeddings_and_other_kinds_of_calls_as_far_as_their_key_goes() {
+    let url = crate::kinds::provider::Provider::start().await.url;
+    let app = app().pool("tokens", move |pool| pool.set("base_url", url)).start().await.unwrap();
+    let of_chats = client_with(&app, json!({ "name": "chats", "scopes": ["chat"] })).await;
+    for (endpoint, body) in [
+        ("/v1/embeddings", json!({ "model": "tokens", "input": "x" })),
+        ("/v1/images/generations", json!({ "model": "tokens", "prompt": "x" })),
+    ] {
+        let make = async |client: &GatewayClient| {
+            let file = upload(client, &json!({ "custom_id": "l0", "url": endpoint, "body": body }).to_string()).await;
+            let wanted = json!({ "input_file_id": file, "endpoint": endpoint });
+            client.send(client.request(Method::POST, "/v1/batches").json(&wanted)).await.unwrap()
+        };
+        let [answers, errors] =
+            results(&app.client, &ended(&app.client, &address(&make(&app.client).await)).await).await;
+        assert!(errors.is_empty() && answers[0]["response"]["body"]["data"].is_array(), "{errors:?}");
+        assert_eq!(make(&of_chats).await.status, 403);
+    }
+}
+
+#[tokio::test]
 async fn files_and_batches_are_their_callers_alone_and_a_deleted_file_leaves_the_disk() {
     let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
     // More than one piece, with a line across their border.
@@ -181,7 +208,7 @@ async fn people_behind_one_key_do_not_see_each_others_batches_and_pay_for_their_
 
 #[tokio::test]
 async fn what_is_wrong_or_too_large_is_refused_before_any_line_runs() {
-    let app = app().pool("m", |pool| pool).set("batches.max_key_mb", 4).start().await.unwrap();
+    let app = app().pool("m", |pool| pool).set("batches.max_key_mb", 5).start().await.unwrap();
     let wrong = format!("{}no json\n{}", lines(1), lines(2).replace("\"m\"", "\"other\""));
     let batch = create_with(&app.client, &wrong, "24h", &[]).await.json();
     let problems: Vec<_> = batch["errors"]["data"]
@@ -203,6 +230,7 @@ async fn what_is_wrong_or_too_large_is_refused_before_any_line_runs() {
         })
         .collect();
     assert_eq!(create_with(&app.client, &many, "24h", &[]).await.json()["errors"]["data"][0]["code"], "too_many_tasks");
+    upload(&app.client, &" ".repeat(1 << 20)).await;
     assert_eq!(send_file(&app.client, "batch", "x").await.error_code(), "storage_limit_reached");
     assert_eq!(app.upstream.stats().requests, 0);
 }

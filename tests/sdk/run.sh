@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs openai_sdk.py and dialects.py with the newest SDKs in a virtual environment that is thrown away.
+# Runs openai_sdk.py, dialects.py and batches.py with the newest SDKs in a virtual environment that is thrown away.
 # OPENAI_SDK=openai==X.Y.Z pins another one, SDKS pins all three; BIN=target/release takes binaries that are built already.
 set -eu
 cd "$(dirname "$0")/../.."
@@ -19,3 +19,4 @@ if [ -z "${BIN:-}" ]; then
 fi
 "$dir/venv/bin/python" tests/sdk/openai_sdk.py --bin "$BIN"
 "$dir/venv/bin/python" tests/sdk/dialects.py --bin "$BIN"
+PYTHONDONTWRITEBYTECODE=1 "$dir/venv/bin/python" tests/sdk/batches.py --bin "$BIN"

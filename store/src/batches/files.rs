@@ -62,11 +62,12 @@ impl BatchStore {
         self.all(page.of(&text).bind(owner).bind(now).bind(purposes[0]).bind(purposes[1]), read)
     }
 
-    /// What the files of a key take, in bytes; the shortest one counts as 64 KiB, and one that is being written as the largest.
+    /// What the files of a key take, with those that a batch still reads, in bytes; the shortest one counts as 64 KiB, and one that is being written as the largest.
     pub fn bytes_of_key(&self, key_id: Id, now: u64) -> Asked<'_, u64> {
         let query = sql(
             "SELECT CAST(coalesce(sum(CASE WHEN bytes < 65536 THEN 65536 ELSE coalesce(bytes, $3) END), 0) AS BIGINT) AS bytes \
-                         FROM batch_files WHERE key_id = $1 AND expires_at > $2",
+                         FROM batch_files WHERE key_id = $1 \
+                         AND (expires_at > $2 OR id IN (SELECT input_file FROM batches WHERE kept_until IS NULL))",
         );
         let sums = self.all(query.bind(key_id).bind(now).bind(File::BYTES_MAX), |row| row.whole("bytes"));
         Box::pin(async move { Ok(sums.await?.into_iter().sum()) })

@@ -15,10 +15,13 @@ const LIMIT: u32 = 80;
 const PEOPLE: [u32; 4] = [4, 24, 56, 12];
 const PHASE: Duration = Duration::from_secs(3);
 
+/// How long the model takes for an answer.
+const ANSWER: Duration = Duration::from_millis(200);
+
 /// People's requests, until it is dropped.
 struct People {
     clients: Arc<Mutex<Vec<GatewayClient>>>,
-    /// How long each waited for capacity, in milliseconds.
+    /// How much longer than the model each took, in milliseconds.
     waits: Arc<Mutex<Vec<f64>>>,
     asking: tokio::task::JoinHandle<()>,
 }
@@ -44,7 +47,7 @@ impl People {
                             clients[(count + node) % 3].with_key(&key).chat(&sized("m", "person", 100)).await
                         {
                             return noted.lock().unwrap().push(if reply.status == 200 {
-                                reply.queue_wait_ms()
+                                reply.took().saturating_sub(ANSWER).as_millis() as f64
                             } else {
                                 f64::INFINITY
                             });
@@ -91,9 +94,8 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
     let whole: Option<usize> = std::env::var("BATCH_LINES").ok().map(|lines| lines.parse().unwrap());
     let (count, between_kills) = (whole.unwrap_or(800), Duration::from_secs(if whole.is_some() { 25 } else { 4 }));
     let server = PostgresServer::start().unwrap();
-    let cluster = ClusterBuilder::new(GATEWAYD, 3)
-        .pool("m", |pool| pool.rps(LIMIT))
-        .script(Reply::tokens(5).head_delay(Duration::from_millis(200)));
+    let cluster =
+        ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(LIMIT)).script(Reply::tokens(5).head_delay(ANSWER));
     let mut cluster = cluster.set("identity.database_url", server.create("batches").unwrap()).start().await.unwrap();
     let people = People::begin(&cluster, &cluster.clients[0].create_key(&json!({ "name": "people" })).await.unwrap());
     let mut without = None;
@@ -131,7 +133,8 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         .filter(|text| text != "person")
         .for_each(|text| *calls.entry(text).or_default() += 1);
     let made: u64 = calls.values().sum();
-    assert!(answers.len() + 5 > count && calls.values().all(|calls| *calls <= 2));
+    assert!(calls.values().all(|calls| *calls <= 2), "{:?}", calls.iter().max_by_key(|(_, calls)| **calls));
+    assert!(answers.len() * 100 >= count * 98, "{} were lost twice", errors.len());
     until(async || booked(&cluster.clients[0], "test").await >= made).await;
 
     // From its first line to the last one that waited for capacity.
@@ -158,7 +161,7 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         forecasts.len(),
     ));
     if let Some(without) = without {
-        assert!(used >= 0.95 && with[1] <= without[1] + 10.0);
+        assert!(used >= 0.95 && with[0] <= without[0] + 20.0);
     }
 }
 

@@ -78,7 +78,7 @@ async fn they_hold_their_money_and_no_capacity_and_are_paid_once_though_their_no
     provider.upstream.in_flight(3).await;
     let quota =
         async |app: &TestApp, what: &str| done(app, &["quota", "show", "key:evals"]).await["quotas"][0][what].clone();
-    assert_eq!(quota(&app, "held").await, 300 * CENT);
+    assert_eq!(quota(&app, "pending").await, 300 * CENT);
     assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
     // The database hears of the provider's batch right after the provider.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -90,7 +90,7 @@ async fn they_hold_their_money_and_no_capacity_and_are_paid_once_though_their_no
         (&batch["tokligence"]["provider_service"]["answered"], batches_at(&provider).await.len()),
         (&json!(3), 1)
     );
-    until(async || quota(&app, "used").await == 15 * CENT && quota(&app, "held").await == 0).await;
+    until(async || quota(&app, "used").await == 15 * CENT && quota(&app, "pending").await == 0).await;
 }
 
 #[tokio::test]

@@ -52,11 +52,16 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "X", value_parser = nano_usd)]
     budget_usd: Option<u64>,
     /// How long it may take, as 2h; what has not run by then is not paid for.
-    #[arg(long, default_value = "24h", value_name = "SPAN")]
+    #[arg(long, default_value = "24h", value_name = "SPAN", value_parser = window)]
     within: String,
     /// Ask all prompts anew, though they were answered before.
     #[arg(long)]
     again: bool,
+}
+
+fn window(text: &str) -> Result<String, String> {
+    let is_window = humantime::parse_duration(text).is_ok_and(|span| (1..=7 * 86_400).contains(&span.as_secs()));
+    is_window.then(|| text.to_owned()).ok_or_else(|| "must be a time of up to 7 days, as 30m, 24h or 3d".to_owned())
 }
 
 impl RunArgs {
@@ -135,7 +140,8 @@ impl RunArgs {
             }
             (row, format!("{}\n", json!({ "custom_id": row.to_string(), "body": body })))
         };
-        let lines: Vec<_> = prompts.filter(|(_, prompt)| !prompt.is_empty()).map(line).collect();
+        // A table that was copied out of a chat ends with the fence of its block.
+        let lines: Vec<_> = prompts.filter(|(_, prompt)| !prompt.trim_matches('`').is_empty()).map(line).collect();
         let wrong = |why: String| Err(Failure::Usage(format!("{}: {why}", self.prompts.display())));
         match lines.len() {
             0 => wrong(format!("no row has anything in the column `{name}`")),
@@ -223,7 +229,10 @@ async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
     let bar =
         if context.output.is_table() { ProgressBar::new(words::counts(&batch)[0]) } else { ProgressBar::hidden() };
     // A template that cannot be read only costs its looks.
-    bar.set_style(ProgressStyle::with_template("{bar:20} {wide_msg}").unwrap_or_else(|_| ProgressStyle::default_bar()));
+    bar.set_style(
+        ProgressStyle::with_template("{bar:40} {percent} %\n{wide_msg}")
+            .unwrap_or_else(|_| ProgressStyle::default_bar()),
+    );
     let (mut notes, mut told, mut heard) = ([None, None], Instant::now(), Instant::now());
     while !words::has_ended(&batch) {
         let [_, answered, failed] = words::counts(&batch);
