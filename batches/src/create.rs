@@ -40,7 +40,7 @@ pub(crate) async fn begin(
             "the header X-Tokligence-Tag must be a short text that can be seen",
         ));
     }
-    let (parent, [budget_nano_usd, tokens]) = NamedSession::of_batch(headers)?;
+    let Terms { parent_session, budget_nano_usd, tokens, .. } = NamedSession::of_batch(headers)?;
     asked.check_room().await?;
     let open = asked.shared.store.open_batches().await.map_err(database_fails)?;
     if open.iter().filter(|batch| batch.key_id == caller.key_id).count() >= OPEN_MAX {
@@ -55,7 +55,7 @@ pub(crate) async fn begin(
         budget_nano_usd,
         tokens,
         // Else an agent would get around the budget of its run.
-        parent_session: parent.filter(|_| caller.session.is_some()).map(|name| name.to_string()),
+        parent_session: parent_session.filter(|_| caller.session.is_some()),
         ..terms
     };
     Ok(Batch { id, owner: asked.owner, key_id: caller.key_id, dialect, created_at, terms, ..Batch::default() })

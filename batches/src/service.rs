@@ -82,12 +82,14 @@ pub(crate) fn target_for(slot: &Slot) -> Result<Option<Arc<Target>>, TargetGone>
     target.cloned().map(Some).ok_or(TargetGone)
 }
 
+type Awaited = WeakShared<BoxFuture<'static, Arc<Answers>>>;
+
 /// What one worker has at a provider.
 #[derive(Default)]
 pub(crate) struct Service {
     gathered: Mutex<Vec<Gathered>>,
     /// The answers of each batch there, for as long as a line waits for them.
-    awaited: Mutex<HashMap<String, WeakShared<BoxFuture<'static, Arc<Answers>>>>>,
+    awaited: Mutex<HashMap<String, Awaited>>,
 }
 
 impl fmt::Debug for Service {

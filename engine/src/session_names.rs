@@ -5,6 +5,7 @@ use http::HeaderMap;
 use ledger::state::SessionView;
 use serde::Deserialize;
 use std::sync::Arc;
+use store::batches::Terms;
 use time::OffsetDateTime;
 
 /// The longest name, in bytes.
@@ -37,11 +38,12 @@ pub struct NamedSession {
 }
 
 impl NamedSession {
-    /// What the request that makes a batch says: the session that it comes from, and the most money and tokens of the batch.
+    /// What the request that makes a batch says: the session that it comes from, and the most money and tokens of the batch. All else of
+    /// the terms is empty.
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub fn of_batch(headers: &HeaderMap) -> Result<(Option<Arc<str>>, [Option<u64>; 2]), Error> {
+    pub fn of_batch(headers: &HeaderMap) -> Result<Terms, Error> {
         const LIMITS: [&str; 2] = ["x-tokligence-session-budget-usd", "x-tokligence-session-tokens"];
         let (mut of_parent, mut own) = (headers.clone(), HeaderMap::new());
         own.insert("x-tokligence-session", http::HeaderValue::from_static("batch"));
@@ -49,7 +51,8 @@ impl NamedSession {
             own.extend(of_parent.remove(name).map(|value| (http::HeaderName::from_static(name), value)));
         }
         let own = Self::read(&own, || None)?;
-        Ok((Self::read(&of_parent, || None)?.name, [own.cost_nano_usd, own.tokens]))
+        let parent_session = Self::read(&of_parent, || None)?.name.map(|name| name.to_string());
+        Ok(Terms { parent_session, budget_nano_usd: own.cost_nano_usd, tokens: own.tokens, ..Terms::default() })
     }
 
     /// Reads the headers, and where they say nothing what the body says of its user.

@@ -21,14 +21,14 @@ const ANSWER: Duration = Duration::from_millis(200);
 /// People's requests, until it is dropped.
 struct People {
     clients: Arc<Mutex<Vec<GatewayClient>>>,
-    /// How much longer than the model each took, in milliseconds.
-    waits: Arc<Mutex<Vec<f64>>>,
+    /// How long each waited for capacity, and how much longer than the model it took in all, in milliseconds.
+    waits: Arc<Mutex<Vec<[f64; 2]>>>,
     asking: tokio::task::JoinHandle<()>,
 }
 
 impl People {
     fn begin(cluster: &Cluster, key: &str) -> Self {
-        let (clients, waits) = (Arc::new(Mutex::new(cluster.clients.clone())), Arc::<Mutex<Vec<f64>>>::default());
+        let (clients, waits) = (Arc::new(Mutex::new(cluster.clients.clone())), Arc::<Mutex<Vec<[f64; 2]>>>::default());
         let (known, noted, key) = (clients.clone(), waits.clone(), key.to_owned());
         let asking = tokio::spawn(async move {
             let mut next = Instant::now();
@@ -46,10 +46,11 @@ impl People {
                         if let Ok(reply) =
                             clients[(count + node) % 3].with_key(&key).chat(&sized("m", "person", 100)).await
                         {
+                            let times = [reply.queue_wait_ms(), reply.took().saturating_sub(ANSWER).as_millis() as f64];
                             return noted.lock().unwrap().push(if reply.status == 200 {
-                                reply.took().saturating_sub(ANSWER).as_millis() as f64
+                                times
                             } else {
-                                f64::INFINITY
+                                [f64::INFINITY; 2]
                             });
                         }
                     }
@@ -60,10 +61,12 @@ impl People {
     }
 
     /// The median and the 90th, 95th and 99th percentile since it was last asked.
-    fn take_waits(&self) -> [f64; 4] {
+    fn take_waits(&self) -> [[f64; 4]; 2] {
         let mut waits = std::mem::take(&mut *self.waits.lock().unwrap());
-        waits.sort_by(f64::total_cmp);
-        [50, 90, 95, 99].map(|percent| waits[waits.len() * percent / 100])
+        [0, 1].map(|which| {
+            waits.sort_by(|one, other| one[which].total_cmp(&other[which]));
+            [50, 90, 95, 99].map(|percent| waits[waits.len() * percent / 100][which])
+        })
     }
 }
 
@@ -153,7 +156,7 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         forecasts.iter().filter(|one| at(one, "earliest") <= Some(end) && Some(end) <= at(one, "latest")).count();
     report(&format!(
         "{count} lines in {seconds:.0} s, {kills} kills: {} answers, {} errors, {} calls made again; {:.1} % of the limit used; people waited \
-         {with:?} ms (median, 90, 95, 99 %), without the batch {without:?}; {held} of {} forecasts held the end",
+         {with:?} ms (for capacity, in all; median, 90, 95, 99 %), without the batch {without:?}; {held} of {} forecasts held the end",
         answers.len(),
         errors.len(),
         made as usize - calls.len(),
@@ -161,7 +164,7 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         forecasts.len(),
     ));
     if let Some(without) = without {
-        assert!(used >= 0.95 && with[0] <= without[0] + 20.0);
+        assert!(used >= 0.95 && with[0][1] <= without[0][1] + 10.0);
     }
 }
 
