@@ -3,9 +3,9 @@
 
 use crate::asked::{Asked, list, reply};
 use crate::content::{self, Writer};
-use crate::create;
 use crate::input::InputReader;
 use crate::shared::{DAY_US, database_fails, now};
+use crate::{create, files};
 use axum::body::Body;
 use dialects::{Route, Wire};
 use engine::body::large;
@@ -17,9 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use store::batches::{Batch, Dialect, Ending, File, Page, Terms};
 use store::written::moment;
-
-/// What its files are for; `/v1/files` does not show them.
-pub(crate) const PURPOSE: &str = "messages";
 
 const ENDPOINT: &str = "/v1/messages";
 
@@ -44,7 +41,7 @@ pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, 
         return Err(Error::invalid("requests", format!("{which}{}", problem.message)));
     }
     writer.flush().await?;
-    writer.file.purpose = PURPOSE.to_owned();
+    writer.file.purpose = files::MESSAGES.to_owned();
     shared.store.complete_file(&writer.file).await.map_err(database_fails)?;
     // Where it is dropped, it is purged as soon as no batch reads it.
     let batch = create::complete(asked, batch, writer.file.id, input).await?;

@@ -20,6 +20,9 @@ use store::identity::parse_id;
 pub(crate) const INPUT: &str = "batch";
 pub(crate) const OUTPUT: &str = "batch_output";
 
+/// Both of a batch of Anthropic's; these routes do not show them.
+pub(crate) const MESSAGES: &str = "messages";
+
 /// What a form may have beside its file.
 const FIELDS_MAX: usize = 16;
 const FIELD_BYTES_MAX: usize = 1_024;

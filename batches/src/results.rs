@@ -3,8 +3,8 @@
 //! Source: developers.openai.com, guide "Batch API"; `types/messages/message_batch_result.py` of Anthropic's Python SDK.
 
 use crate::content::Writer;
+use crate::files;
 use crate::shared::{Shared, database_fails, now};
-use crate::{anthropic, files};
 use engine::error::{Error, short};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -107,7 +107,7 @@ pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> Result<(), Err
         let Some(writer) = writer else { continue };
         writer.flush().await?;
         let file = &mut writer.file;
-        file.purpose = if batch.dialect == Dialect::Openai { files::OUTPUT } else { anthropic::PURPOSE }.to_owned();
+        file.purpose = if batch.dialect == Dialect::Openai { files::OUTPUT } else { files::MESSAGES }.to_owned();
         file.filename = format!("{}_{name}.jsonl", batch.name());
         file.expires_at = file.created_at + batch.terms.results_kept_us;
     }
