@@ -30,13 +30,15 @@ pub(crate) struct Limits([f64; 5]);
 impl Limits {
     const NONE: Self = Self([f64::INFINITY; 5]);
 
-    /// Those of its pool, or of its targets together where these are less.
+    /// Those of its pool, or of its targets or its replicas together where these are less.
     pub(crate) fn of_model(app: &App, model: &str) -> Self {
         let Some(found) = app.pools.find(model) else { return Self::NONE };
         let of = |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::of(&limits));
         let of_targets = found.pool.targets.iter().map(|target| target.own_pool.as_deref().map_or(Self::NONE, of));
         let together = of_targets.reduce(|sum, one| sum.with(one, |sum, one| sum + one)).unwrap_or(Self::NONE);
-        of(&found.pool.label).with(together, f64::min)
+        let slots = found.pool.replicas.as_ref().map(|_| app.replicas.slots(&found.pool.label).max(1));
+        let of_replicas = Self::of(&PoolLimits { concurrent: slots, ..PoolLimits::default() });
+        of(&found.pool.label).with(together, f64::min).with(of_replicas, f64::min)
     }
 
     /// The tightest rates and requests in flight of a caller.

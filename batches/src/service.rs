@@ -50,6 +50,7 @@ pub(crate) fn offer(shared: &Shared, caller: &Caller, batch: &Batch, tenants: &[
         .any(|rate| rate.class == ServiceClass::Batch && rate.input_nano_usd_per_1k < price.input_nano_usd_per_1k);
     let is_possible = shared.config.provider_services
         && target.may_have_batch_service()
+        && found.pool.replicas.is_none()
         && input::route(&batch.terms.endpoint)?.kind.is_none()
         && batch.terms.expires_at - batch.created_at >= WINDOW_US_MIN
         // Its lines would hold all requests in flight for hours; and nobody says where such a service computes.

@@ -65,6 +65,11 @@ impl Replicas {
         self.with_set(pool, |set| set.ready().filter_map(replica).collect()).unwrap_or_default()
     }
 
+    /// How many requests those that are ready take at once.
+    pub fn slots(&self, pool: &str) -> u64 {
+        self.with_set(pool, ReplicaSet::slots).unwrap_or(0)
+    }
+
     /// How many replicas of a model are wanted.
     pub fn wanted(&self, pool: &str) -> u32 {
         self.with_set(pool, |set| set.wanted).unwrap_or(0)

@@ -3,7 +3,7 @@
 use crate::guess::{Asked, ByPrompt, Leeway, Usual};
 use crate::rounds::Rounds;
 use crate::tally::Tally;
-use ledger::model::{Dimension, Spend};
+use ledger::model::{Dimension, Priority, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -48,7 +48,8 @@ pub struct Arrival {
     pub leeway: Option<Leeway>,
     /// Whether it is within the time that is asked about; those before only fill the queues of pools.
     pub is_inside: bool,
-    /// Whether it is the first try of its request: later ones take capacity and money, and are no further requests.
+    /// Whether it is the first try of its request: later ones take capacity and money, and are no further requests. Nor are
+    /// lines of batches.
     pub is_first: bool,
 }
 
@@ -149,7 +150,11 @@ impl Arrivals {
             let mut is_first = true;
             for entry in request.iter().filter(|entry| entry.at_us < end_us) {
                 let head = &slot.heads[entry.head];
+                // A line of a batch asks until it is served: its call takes capacity and money, and it is nobody's request.
+                let is_line = head.terms.priority == Priority::GAPS.0;
+                is_first &= !is_line;
                 match (streams[entry.head], entry.facts.size) {
+                    _ if is_line && !matches!(entry.facts.end, End::Called(_)) => {}
                     (Some(stream), Some(size)) if entry.facts.end != End::Unreached => {
                         self.ask((head, entry), (stream, size), is_first, arrivals);
                         is_first = false;

@@ -150,7 +150,10 @@ impl Run {
         let (arrival, last) = (&one.arrival, self.group.setup.order.levels.saturating_sub(1));
         let seat = &mut self.seats[arrival.stream];
         seat.follow(&self.group);
-        one.priority = seat.priority.map_or(arrival.priority, |key| key.of(arrival.chosen_priority)).min(last);
+        one.priority = match Priority(arrival.priority) {
+            Priority::GAPS => arrival.priority,
+            _ => seat.priority.map_or(arrival.priority, |key| key.of(arrival.chosen_priority)).min(last),
+        };
         let request = Request {
             pool: seat.pool,
             priority: Priority(one.priority),

@@ -14,7 +14,7 @@ use support::{ChatReply, GatewayClient, Reply, Script};
 const CHAT: &str = "/v1/chat/completions";
 
 /// So many lines, each of which reserves a hundred tokens.
-fn lines(count: usize) -> String {
+pub(crate) fn lines(count: usize) -> String {
     let line = |at| json!({ "custom_id": format!("l{at}"), "method": "POST", "url": CHAT, "body": sized("m", &format!("l{at}"), 100) });
     (0..count).map(|at| format!("{}\n", line(at))).collect()
 }
@@ -53,7 +53,7 @@ async fn create_with(client: &GatewayClient, content: &str, window: &str, header
 }
 
 /// Makes a batch, and gives its address.
-async fn create(client: &GatewayClient, content: &str) -> String {
+pub(crate) async fn create(client: &GatewayClient, content: &str) -> String {
     address(&create_with(client, content, "24h", &[]).await)
 }
 
@@ -80,7 +80,7 @@ fn has_ended(batch: &Value) -> bool {
         || batch["processing_status"] == "ended"
 }
 
-async fn ended(client: &GatewayClient, batch: &str) -> Value {
+pub(crate) async fn ended(client: &GatewayClient, batch: &str) -> Value {
     when(client, batch, has_ended).await
 }
 

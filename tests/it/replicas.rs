@@ -3,8 +3,9 @@
 mod llama;
 mod stand_in;
 
+use crate::batches;
 use crate::command::{done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, begin, begin_at, client_with, replies, sized, until, waiting};
+use crate::rig::{GATEWAYD, PATIENCE, app, begin, begin_at, client_with, replies, sized, until, usage_rows, waiting};
 use reqwest::Method;
 use serde_json::{Value, json};
 use stand_in::Engine;
@@ -306,6 +307,31 @@ async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_re
         done(&app.gateway, &["replica", "cancel", "m", "--team", "evals", "--from", booked["from"].as_str().unwrap()])
             .await;
     assert_eq!(left["guarantees"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_batch_takes_all_slots_and_goes_behind_people_though_its_team_has_a_share() {
+    let engine = Engine::start().await;
+    let app = start(listed(&[&engine], 20)).await;
+    ready(&app.client, 1).await;
+    app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "evals" }))).await.unwrap();
+    done(&app.gateway, &["replica", "share", "m", "--team", "evals", "--percent", "100"]).await;
+    let of_team = client_with(&app, json!({"name": "theirs", "team": "evals"})).await;
+    let batch = batches::create(&of_team, &batches::lines(30)).await;
+    until(async || engine.running() == 20).await;
+    let person = begin(&app.client, ask("person"), &[]);
+    shown(&app.client, |model| model["waiting"] == 1).await;
+    engine.shared.answers.add_permits(1);
+    until(async || engine.asked().len() == 21).await;
+    assert_eq!(engine.asked()[20], "person");
+    engine.open();
+    assert_eq!(person.await.unwrap().status, 200);
+    assert_eq!(batches::ended(&of_team, &batch).await["request_counts"]["completed"], 30);
+
+    usage_rows(&app.client, 31).await;
+    let preview = done(&app.gateway, &["preview", "pool set m --rpm 100000"]).await;
+    assert_eq!(preview["all"]["requests"], 1, "lines are nobody's requests: {preview}");
+    assert!(preview["notes"].to_string().contains("the replicas of m"), "{preview}");
 }
 
 #[tokio::test]

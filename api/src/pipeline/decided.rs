@@ -3,7 +3,7 @@
 
 use super::{ReadRequest, RoutedRequest};
 use crate::counted_spend;
-use engine::admission::{Admitted, Path, Refusal};
+use engine::admission::{Admission, Admitted, Path, Refusal};
 use engine::app::App;
 use engine::decisions::who;
 use engine::request_context::RequestContext;
@@ -31,7 +31,10 @@ impl<'a> Asking<'a> {
             let (fit, caller) = (&read.fit, &read.caller);
             let terms = Terms {
                 model: Some(fit.model.clone()),
-                pool: Some(fit.found.pool.label.clone()),
+                pool: Some(match read.is_for_service() {
+                    true => Admission::service_pool(&fit.found.pool.label),
+                    false => fit.found.pool.label.clone(),
+                }),
                 target: None,
                 priority: read.priority.0,
                 chose_priority: read.priority != app.timed_priorities.of(caller).unwrap_or(caller.priority),

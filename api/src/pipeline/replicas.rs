@@ -41,7 +41,8 @@ pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNee
             .saturating_mul(read.asked.head.choices),
         prefixes: hashes.into_iter().map(prefix).collect(),
         continues,
-        team: read.caller.team.map(|id| Scope { kind: ScopeKind::Team, id }),
+        // Lines of batches go behind everybody, so they neither have nor use up a team's part.
+        team: read.caller.team.filter(|_| read.batch.is_none()).map(|id| Scope { kind: ScopeKind::Team, id }),
         avoided: read.attempts.replicas.failed.clone(),
     }))
 }

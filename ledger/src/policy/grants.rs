@@ -1,7 +1,7 @@
 //! Slices for nodes to admit from in memory, and the forecast of what a round may give out.
 
 use super::{Plan, Policy};
-use crate::entry::{Amounts, Contact, LeaseId, LeaseRequest, Op};
+use crate::entry::{Amounts, Contact, LeaseId, LeaseRequest, Op, Request};
 use crate::model::{ByRate, NodeId, PoolId, PoolTerms, Spend};
 use crate::rules::Rules;
 use crate::state::{Balance, Bucket, Pool, State};
@@ -125,8 +125,13 @@ impl<'a> Forecast<'a> {
         }
     }
 
+    /// Whether a request fills gaps, and would leave too little for whoever comes next.
+    pub(super) fn holds_back(&mut self, request: &Request) -> bool {
+        super::gaps::fills(request) && !self.leaves_room(request.pool, request.spend)
+    }
+
     /// Whether a request that fills gaps leaves others their part of each burst.
-    pub(super) fn leaves_room(&mut self, id: PoolId, spend: Spend) -> bool {
+    fn leaves_room(&mut self, id: PoolId, spend: Spend) -> bool {
         self.pool(id).is_some_and(|pool| {
             let wanted = super::gaps::levels(&pool.terms, spend);
             pool.level.rates().into_iter().zip(wanted).all(|(level, wanted)| level >= wanted)

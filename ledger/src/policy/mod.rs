@@ -232,7 +232,7 @@ impl Policy {
             }
             // A head that does not fit saves up: whatever is behind it waits, however small.
             while let Some(head) = queue.head(&self.config).filter(|head| head.request.replica.is_none()) {
-                let is_held_back = gaps::fills(&head.request) && !forecast.leaves_room(pool, head.request.spend);
+                let is_held_back = forecast.holds_back(&head.request);
                 if plan.reserves.len() >= reserves_max || is_held_back || !forecast.take(pool, head.request.spend) {
                     break;
                 }

@@ -84,6 +84,7 @@ impl<'a> Placer<'a> {
             let (node, seq, is_owed) = (next.node, next.seq, owed.is_some());
             match self.choose(next, &need, now, is_owed || passed.len() >= PASSED_MAX) {
                 Choice::Full => break,
+                Choice::Go(_) if forecast.holds_back(&next.request) => break,
                 Choice::Go(_) if !forecast.take(next.request.pool, next.request.spend) => break,
                 Choice::Go(id) => {
                     self.take(id, &need);

@@ -141,6 +141,14 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
         notes.extend((count > 0).then(|| said.replace("{}", &several(count, "request"))));
     }
     let pools: BTreeSet<&str> = recorded.streams.iter().map(|stream| &*stream.pool).collect();
+    let of_replicas: Vec<String> =
+        pools.iter().filter(|pool| today.with_replicas.contains(**pool)).map(|pool| (*pool).to_owned()).collect();
+    if !of_replicas.is_empty() {
+        notes.push(format!(
+            "It cannot tell who would wait for the replicas of {}: they count as having room for all.",
+            listed(&of_replicas, 5)
+        ));
+    }
     let summed: Vec<String> =
         pools.into_iter().filter(|pool| today.has_limited_targets(scenario, pool)).map(str::to_owned).collect();
     if !summed.is_empty() {

@@ -20,6 +20,8 @@ pub(crate) struct Today {
     pools: BTreeMap<Arc<str>, [PoolLimits; 2]>,
     /// The pools in which the limits of the targets of a model would stand, where it has several.
     targets: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    /// The models that have replicas.
+    pub(crate) with_replicas: BTreeSet<Arc<str>>,
     rules: Vec<TimeRule>,
     options: Options,
     /// Whether limits count at all, and priorities.
@@ -63,7 +65,17 @@ impl Today {
         }
         let options = Options::of(&app.pools.configured().served);
         let (has_limits, has_priorities) = (options.enabled, app.priorities.are_enabled());
-        Self { pools: pools.collect(), targets: targets.collect(), rules: all, options, has_limits, has_priorities }
+        let with_replicas =
+            models.iter().filter(|pool| pool.replicas.is_some()).map(|pool| pool.label.clone()).collect();
+        Self {
+            pools: pools.collect(),
+            targets: targets.collect(),
+            with_replicas,
+            rules: all,
+            options,
+            has_limits,
+            has_priorities,
+        }
     }
 
     /// The limits that a pool has by itself; none where there is no such pool.

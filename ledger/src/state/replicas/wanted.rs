@@ -13,6 +13,11 @@ const LATELY_US: u64 = 2_000_000;
 const AHEAD_QUARTERS: u64 = 1;
 
 impl ReplicaSet {
+    /// How many requests those that are ready take at once.
+    pub fn slots(&self) -> u64 {
+        self.ready().map(|(_, row)| row.room(&self.terms).slots).sum()
+    }
+
     /// The replicas that hold what runs, and that serve so many waiting requests within the aim for waiting time.
     pub fn needed(&self, waiting: u64, now: Stamp, quarter: u64) -> u32 {
         let rooms = || self.rows.values().map(|row| row.room(&self.terms)).filter(|room| room.placed > 0);

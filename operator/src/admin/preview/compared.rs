@@ -52,7 +52,8 @@ pub(in crate::admin) fn by_key(
         key.today.add(&today[at]);
         key.changed.add(&changed[at]);
     }
-    let mut keys: Vec<_> = keys.into_iter().filter(|(_, key)| key.happened.requests > 0).collect();
+    let mut keys: Vec<_> =
+        keys.into_iter().filter(|(_, key)| key.happened.requests + key.happened.tokens > 0).collect();
     keys.sort_by_key(|(_, Compared { today, changed, .. })| {
         Reverse((changed.refused.abs_diff(today.refused), changed.wait_us.abs_diff(today.wait_us), today.requests))
     });
