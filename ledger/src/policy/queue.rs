@@ -9,6 +9,7 @@ use super::{Config, Discipline};
 use crate::entry::Request;
 use crate::model::{ByRate, NodeId, Scope};
 use crate::time::Boot;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Scales weights, so that shares of small requests stay exact enough.
@@ -16,6 +17,9 @@ const SCALE: u64 = 1_000;
 
 /// How often waiting requests are checked for aging.
 const AGING_EVERY_US: u64 = 50_000;
+
+/// The class at which aging ends.
+const OLDEST: usize = 1;
 
 /// A request in the queue.
 #[derive(Clone, Debug)]
@@ -36,6 +40,10 @@ pub(super) struct Waiter {
 }
 
 impl Waiter {
+    fn place(&self) -> QueuePosition {
+        (self.since, self.node, self.seq)
+    }
+
     fn team(&self) -> Option<Scope> {
         self.request.replica.as_ref()?.team
     }
@@ -47,7 +55,8 @@ type QueuePosition = (Boot, NodeId, u64);
 #[derive(Debug)]
 pub(super) struct Queue {
     classes: Vec<PriorityClass>,
-    places: BTreeMap<(NodeId, u64), (usize, Option<Scope>, QueuePosition)>,
+    /// By node and number. In boxes, so that the tree moves little.
+    waiters: BTreeMap<(NodeId, u64), Box<Waiter>>,
     /// Requests for replicas, by their teams and then in their order.
     of_teams: BTreeSet<(Scope, usize, QueuePosition)>,
     /// Among priorities.
@@ -59,9 +68,10 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct PriorityClass {
     tenants: BTreeMap<Option<Scope>, TenantQueue>,
-    /// Tenants by whose turn it is: by their starts, and then by who came first. One of whom nobody waits stays until its start is
-    /// past, so that it cannot come back with a fresh start, and sorts before the others.
-    order: BTreeSet<(u64, Option<QueuePosition>, Option<Scope>)>,
+    /// Tenants of whom somebody waits, by whose turn it is: by their starts, and then by who came first.
+    order: BTreeSet<(u64, QueuePosition)>,
+    /// The others, by their starts. Each stays until that is past, so that it cannot come back with a fresh one.
+    resting: BTreeSet<(u64, Option<Scope>)>,
     length: usize,
     /// The priorities that its requests have by themselves, a bit each; also of those that have left since it was empty.
     owns: u64,
@@ -73,10 +83,10 @@ struct PriorityClass {
     finish: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct TenantQueue {
-    /// In boxes, since most tenants have one, and a map has room for eleven.
-    waiters: BTreeMap<QueuePosition, Box<Waiter>>,
+    /// Its requests, with the priorities that they have by themselves.
+    waiters: BTreeMap<QueuePosition, u8>,
     /// Where the tenant's next request starts. Never before the class's `virtual_now` while somebody waits.
     start: u64,
 }
@@ -85,53 +95,56 @@ impl Queue {
     pub(super) fn new(levels: u8) -> Self {
         // The last one is that of requests which fill gaps.
         let classes = (0..=levels.max(1)).map(|_| PriorityClass::default()).collect();
-        Self { classes, places: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: Boot(0) }
+        Self { classes, waiters: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: Boot(0) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.waiters.is_empty()
     }
 
     pub(super) fn get(&self, node: NodeId, seq: u64) -> Option<&Waiter> {
-        let (class, tenant, place) = self.places.get(&(node, seq))?;
-        self.classes[*class].tenants.get(tenant)?.waiters.get(place).map(Box::as_ref)
+        self.waiters.get(&(node, seq)).map(Box::as_ref)
     }
 
     /// Notes on a request that has just come which place it has, counted from 1.
     pub(super) fn note_position(&mut self, node: NodeId, seq: u64) {
-        let Some((class, tenant, place)) = self.places.get(&(node, seq)) else { return };
-        let position: usize = self.classes.iter().take(class + 1).map(|class| class.length).sum();
-        let queue = self.classes[*class].tenants.get_mut(tenant);
-        if let Some(waiter) = queue.and_then(|queue| queue.waiters.get_mut(place)) {
-            waiter.position = Some(u32::try_from(position).unwrap_or(u32::MAX));
-        }
+        let Some(waiter) = self.waiters.get_mut(&(node, seq)) else { return };
+        let position: usize = self.classes.iter().take(waiter.class + 1).map(|class| class.length).sum();
+        waiter.position = Some(u32::try_from(position).unwrap_or(u32::MAX));
     }
 
     pub(super) fn push(&mut self, mut waiter: Waiter) {
         waiter.class = waiter.class.min(self.classes.len() - 1);
-        let place = (waiter.since, waiter.node, waiter.seq);
-        let tenant = waiter.request.tenant;
         self.remove(waiter.node, waiter.seq);
-        self.places.insert((waiter.node, waiter.seq), (waiter.class, tenant, place));
-        self.of_teams.extend(waiter.team().map(|team| (team, waiter.class, place)));
-        let class = &mut self.classes[waiter.class];
-        class.owns = own_bit(waiter.request.priority.0) | if class.length == 0 { 0 } else { class.owns };
-        class.length += 1;
-        class.count(&waiter, u64::saturating_add);
-        class.change(tenant, |queue| _ = queue.waiters.insert(place, Box::new(waiter)));
+        self.of_teams.extend(waiter.team().map(|team| (team, waiter.class, waiter.place())));
+        self.classes[waiter.class].add(&waiter);
+        self.waiters.insert((waiter.node, waiter.seq), Box::new(waiter));
     }
 
     pub(super) fn remove(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
-        let (class, tenant, place) = self.places.remove(&(node, seq))?;
-        let class = &mut self.classes[class];
-        let waiter = *class.change(tenant, |queue| queue.waiters.remove(&place))?;
-        class.length -= 1;
-        class.count(&waiter, u64::saturating_sub);
-        class.forget_past();
+        self.take(node, seq, None)
+    }
+
+    /// Takes a request out; its tenant is charged `served` for it.
+    fn take(&mut self, node: NodeId, seq: u64, served: Option<u64>) -> Option<Waiter> {
+        let waiter = *self.waiters.remove(&(node, seq))?;
+        self.classes[waiter.class].take(&waiter, served);
         if let Some(team) = waiter.team() {
-            self.of_teams.remove(&(team, waiter.class, place));
+            self.of_teams.remove(&(team, waiter.class, waiter.place()));
         }
         Some(waiter)
+    }
+
+    /// Moves a request to a more urgent class, in which it keeps its place by the time at which it came.
+    fn promote(&mut self, node: NodeId, seq: u64, class: usize) {
+        let Some(waiter) = self.waiters.get_mut(&(node, seq)).filter(|waiter| class < waiter.class) else { return };
+        self.classes[waiter.class].take(waiter, None);
+        if let Some(team) = waiter.team() {
+            self.of_teams.remove(&(team, waiter.class, waiter.place()));
+            self.of_teams.insert((team, class, waiter.place()));
+        }
+        waiter.class = class;
+        self.classes[class].add(waiter);
     }
 
     /// The most urgent request of a team that waits for a replica.
@@ -142,33 +155,25 @@ impl Queue {
 
     /// The request that is next, by the discipline.
     pub(super) fn head(&self, config: &Config) -> Option<&Waiter> {
-        let class = self.next_class(config)?;
-        self.classes[class].head()
+        let &(_, (_, node, seq)) = self.classes[self.next_class(config)?].order.first()?;
+        self.get(node, seq)
     }
 
     /// Takes the next request out and charges its tenant and its priority for it.
     pub(super) fn pop(&mut self, config: &Config) -> Option<Waiter> {
-        let index = self.next_class(config)?;
-        let class = &mut self.classes[index];
-        let head = class.head()?;
-        let (node, seq, tenant) = (head.node, head.seq, head.request.tenant);
+        let head = self.head(config)?;
+        let (node, seq, index) = (head.node, head.seq, head.class);
         let weight = head.request.weight.max(1).saturating_mul(SCALE);
+        let class = &mut self.classes[index];
 
-        // The tenant's next request starts behind this one by its weight, so that tenants with less behind them come first.
-        class.virtual_now = class.change(tenant, |queue| {
-            let began = queue.start;
-            queue.start = began.saturating_add(weight);
-            began
-        });
-
-        // So does the priority's, by its weight over its share. Under `Hybrid` the most urgent is served first in any case: it takes no
-        // share from the others, and moves nothing among them.
+        // The priority's next request starts behind this one by its weight over its share. Under `Hybrid` the most urgent is served first
+        // in any case: it takes no share from the others, and moves nothing among them.
         if (config.discipline != Discipline::Hybrid || index > 0) && index < usize::from(config.levels.max(1)) {
             let start = self.virtual_now.max(class.finish);
             self.virtual_now = start;
             class.finish = start.saturating_add(weight / config.share(index));
         }
-        self.remove(node, seq)
+        self.take(node, seq, Some(weight))
     }
 
     /// Whether a request more urgent by itself than `priority` waits.
@@ -178,7 +183,7 @@ impl Queue {
             .take(usize::from(priority))
             .filter(|class| class.length > 0 && class.owns.trailing_zeros() < u32::from(priority))
             .flat_map(|class| class.tenants.values())
-            .any(|queue| queue.waiters.values().next().is_some_and(|waiter| waiter.request.priority.0 < priority))
+            .any(|queue| queue.waiters.values().next().is_some_and(|&own| own < priority))
     }
 
     /// Since when the leader knows of a request that is more urgent than `class` and waits: of the one, among the first of
@@ -186,7 +191,8 @@ impl Queue {
     pub(super) fn more_urgent_since(&self, class: usize) -> Option<Boot> {
         let waiting = self.classes.iter().take(class).filter(|class| class.length > 0);
         let tenants = waiting.flat_map(|class| class.tenants.values());
-        tenants.filter_map(|queue| queue.waiters.values().next()).map(|waiter| waiter.known_since).min()
+        let firsts = tenants.filter_map(|queue| queue.first().and_then(|(_, node, seq)| self.get(node, seq)));
+        firsts.map(|waiter| waiter.known_since).min()
     }
 
     /// What waits, of each rate by class.
@@ -212,46 +218,49 @@ impl Queue {
         let mut reached: BTreeMap<u8, usize> = BTreeMap::new();
         let mut firsts: Vec<(Option<Scope>, u8, usize, QueuePosition)> = Vec::new();
         for (class, waiting) in self.classes.iter().enumerate().filter(|(_, waiting)| waiting.length > 0) {
+            // Priorities of which a request has aged as far as any does.
+            let mut at_end = 0;
             for (tenant, queue) in &waiting.tenants {
                 // Priorities of which one was seen, and of which one was not due: nor is any behind it, then.
                 let (mut seen, mut settled) = (0, 0);
-                for (place, waiter) in &queue.waiters {
-                    let own = waiter.request.priority.0;
-                    let aged = config.aged(own, now.0.saturating_sub(waiter.since.0));
+                for (&(since, node, seq), &own) in &queue.waiters {
+                    let aged = config.aged(own, now.0.saturating_sub(since.0));
                     let bit = own_bit(own);
                     if aged < class {
-                        overdue.push((waiter.node, waiter.seq, aged));
+                        overdue.push((node, seq, aged));
                     } else if own < 63 {
                         settled |= bit;
+                        at_end |= if aged <= OLDEST { bit } else { 0 };
                     }
                     // Of those with one priority of their own, the first has waited longest.
                     if seen & bit == 0 {
                         seen |= bit;
                         let most = reached.entry(own).or_insert(aged);
                         *most = aged.min(*most);
-                        firsts.push((*tenant, own, aged.min(class), *place));
+                        firsts.extend((class > OLDEST).then_some((*tenant, own, aged.min(class), (since, node, seq))));
                     }
                     if settled == waiting.owns {
                         break;
                     }
                 }
+                // Most of a long queue stands here, and has nothing more to tell.
+                if class <= OLDEST && at_end == waiting.owns {
+                    break;
+                }
             }
         }
         // Tenants of one priority take turns, however long the requests of one of them have waited for each other: the first one of each
         // other tenant goes along with those that have aged.
-        firsts.sort();
+        firsts.sort_unstable();
         firsts.dedup_by_key(|(tenant, own, ..)| (*tenant, *own));
-        for (_, own, class, (_, node, seq)) in firsts {
+        for (tenant, own, class, (_, node, seq)) in firsts {
             let along = reached.get(&own).copied().unwrap_or(class);
-            if along < class {
+            if along < class && !self.classes[OLDEST].has(tenant, own) {
                 overdue.push((node, seq, along));
             }
         }
-        // In its new class a request keeps its place by the time at which it came.
         for (node, seq, class) in overdue {
-            if let Some(waiter) = self.remove(node, seq) {
-                self.push(Waiter { class: class.min(waiter.class), ..waiter });
-            }
+            self.promote(node, seq, class);
         }
     }
 
@@ -287,29 +296,59 @@ impl PriorityClass {
         self.waiting.iter_mut().zip(units).for_each(|(known, units)| *known = work(*known, units));
     }
 
-    /// The request whose turn it is, behind tenants of whom nobody waits.
-    fn head(&self) -> Option<&Waiter> {
-        let &(_, place, tenant) = self.order.iter().find(|(_, place, _)| place.is_some())?;
-        self.tenants.get(&tenant)?.waiters.get(&place?).map(Box::as_ref)
+    /// Whether a request of a tenant waits here that has this priority by itself.
+    fn has(&self, tenant: Option<Scope>, own: u8) -> bool {
+        self.tenants.get(&tenant).is_some_and(|queue| queue.waiters.values().any(|&known| known == own))
     }
 
-    /// Changes a tenant's queue, and puts the tenant where it then belongs in the order.
-    fn change<T>(&mut self, tenant: Option<Scope>, change: impl FnOnce(&mut TenantQueue) -> T) -> T {
-        let queue = self.tenants.entry(tenant).or_default();
-        self.order.remove(&(queue.start, queue.first(), tenant));
+    fn add(&mut self, waiter: &Waiter) {
+        let (tenant, own, place) = (waiter.request.tenant, waiter.request.priority.0, waiter.place());
+        self.owns = own_bit(own) | if self.length == 0 { 0 } else { self.owns };
+        self.length += 1;
+        self.count(waiter, u64::saturating_add);
         // Who comes back saves nothing up from the time in which it did not wait.
-        if queue.waiters.is_empty() {
-            queue.start = queue.start.max(self.virtual_now);
+        let queue =
+            self.tenants.entry(tenant).or_insert(TenantQueue { waiters: BTreeMap::new(), start: self.virtual_now });
+        let first = queue.first();
+        queue.waiters.insert(place, own);
+        match first {
+            Some(first) if first < place => return,
+            Some(first) => _ = self.order.remove(&(queue.start, first)),
+            None if queue.start > self.virtual_now => _ = self.resting.remove(&(queue.start, tenant)),
+            None => {}
         }
-        let changed = change(queue);
-        self.order.insert((queue.start, queue.first(), tenant));
-        changed
+        self.order.insert((queue.start, place));
+    }
+
+    /// Takes a request out. One that is `served` with a weight moves its tenant's start on by that, so that tenants with less behind them
+    /// come first.
+    fn take(&mut self, waiter: &Waiter, served: Option<u64>) {
+        let (tenant, place) = (waiter.request.tenant, waiter.place());
+        self.length -= 1;
+        self.count(waiter, u64::saturating_sub);
+        let Entry::Occupied(mut entry) = self.tenants.entry(tenant) else { return };
+        let queue = entry.get_mut();
+        let was_first = queue.first() == Some(place);
+        queue.waiters.remove(&place);
+        if !was_first {
+            return;
+        }
+        self.order.remove(&(queue.start, place));
+        if let Some(weight) = served {
+            (self.virtual_now, queue.start) = (queue.start, queue.start.saturating_add(weight));
+        }
+        match queue.first() {
+            Some(next) => _ = self.order.insert((queue.start, next)),
+            None if queue.start > self.virtual_now => _ = self.resting.insert((queue.start, tenant)),
+            None => _ = entry.remove(),
+        }
+        self.forget_past();
     }
 
     /// Drops the queues in which nobody waits and that a new one would equal.
     fn forget_past(&mut self) {
-        while let Some(&(start, None, tenant)) = self.order.first().filter(|(start, ..)| *start <= self.virtual_now) {
-            self.order.remove(&(start, None, tenant));
+        while let Some(&(_, tenant)) = self.resting.first().filter(|(start, _)| *start <= self.virtual_now) {
+            self.resting.pop_first();
             self.tenants.remove(&tenant);
         }
     }

@@ -21,7 +21,8 @@ pub struct NodeRow {
     pub(crate) renewed: Stamp,
     /// Every reservation below this has ended.
     pub(crate) low: u64,
-    pub(crate) open: BTreeMap<u64, Reservation>,
+    /// In boxes, so that the tree moves little.
+    pub(crate) open: BTreeMap<u64, Box<Reservation>>,
     /// Ended reservations from `low` on, so that a late repeat is known.
     pub(crate) closed: BTreeSet<u64>,
     /// What it held when its leases ended; forgotten with its next report, since a node that lives accounts for its calls.

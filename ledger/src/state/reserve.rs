@@ -80,21 +80,29 @@ impl State {
     ) -> Reservation {
         self.reserved += u64::from(!tenants.is_empty());
         let (mark, windows) = (self.reserved, self.windows);
-        let holds = tenants.iter().map(|limits| self.tenant(limits).take(amounts, is_lent, windows, mark)).collect();
-        let left = |unit, of_session| {
-            let tenants = tenants.iter().filter(|limits| (limits.scope.kind == ScopeKind::Session) == of_session);
-            tenants.filter_map(|limits| self.tenants.get(&limits.scope)?.quota_left(unit)).min()
+        // The least that is left of money and of tokens: of its callers, and of its session.
+        let mut left = [[None; 2]; 2];
+        let take = |limits: &TenantLimits| {
+            let tenant = self.tenant(limits);
+            let hold = tenant.take(amounts, is_lent, windows, mark);
+            let left = &mut left[usize::from(limits.scope.kind == ScopeKind::Session)];
+            for (least, unit) in left.iter_mut().zip([QuotaUnit::Money, QuotaUnit::Tokens]) {
+                *least = least.iter().copied().chain(tenant.quota_left(unit)).min();
+            }
+            hold
         };
+        let holds = tenants.iter().map(take).collect();
+        let [[budget_left, quota_left], session_left] = left;
         Reservation {
             pool: PoolId::default(),
             epoch: who.epoch,
             amounts: Amounts::default(),
             attached: false,
             tenants: holds,
-            quota_left: left(QuotaUnit::Tokens, false),
-            budget_left: left(QuotaUnit::Money, false),
+            quota_left,
+            budget_left,
             slot: self.stamp.slot(),
-            session_left: [left(QuotaUnit::Money, true), left(QuotaUnit::Tokens, true)],
+            session_left,
             slice: None,
             rates_leased: false,
         }
@@ -118,7 +126,7 @@ impl State {
     pub(super) fn open(&mut self, who: LeaseId, seq: u64, reservation: Reservation) -> Outcome {
         let hold = reservation.hold();
         if let Some(row) = self.nodes.get_mut(&who.node) {
-            row.open.insert(seq, reservation);
+            row.open.insert(seq, Box::new(reservation));
         }
         Outcome::Reserved(hold)
     }
@@ -133,7 +141,14 @@ impl State {
 
     /// The tenant's row brought to the present; made when there is none.
     pub(crate) fn tenant(&mut self, limits: &TenantLimits) -> &mut Tenant {
-        let limits = &self.time_rules.binding(limits);
+        // Limits are large, and few have rules by time: the others are not copied.
+        let ruled;
+        let limits = if self.time_rules.knows(limits.scope) {
+            ruled = self.time_rules.binding(limits);
+            &ruled
+        } else {
+            limits
+        };
         let (windows, now, mark, rules) = (self.windows, self.stamp, self.reserved, self.rules_in_force());
         let tenant = self.tenants.or_insert_with(limits.scope, || Tenant::new(*limits, windows, now, mark));
         tenant.touch(Some(limits), windows, now, mark, rules);

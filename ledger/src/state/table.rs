@@ -8,7 +8,7 @@ use super::digest::hash;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
-use std::ops::RangeBounds;
+use std::ops::{Bound, RangeBounds};
 
 /// Rows by their keys. `N` is the table's number within the ledger.
 #[derive(Clone, Debug)]
@@ -72,11 +72,12 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         K: Borrow<Q>,
     {
         // The key that is stored, since the one at hand is only borrowed.
-        let (own, slot) = self.slots.get_key_value(key)?;
+        let mut from_it = self.slots.range_mut::<Q, _>((Bound::Included(key), Bound::Unbounded));
+        let (own, slot) = from_it.next().filter(|(own, _)| (*own).borrow() == key)?;
         if !slot.touched {
             self.touched.insert(own.clone());
         }
-        self.slots.get_mut(key).map(|slot| slot.touch())
+        Some(slot.touch())
     }
 
     pub(crate) fn insert(&mut self, key: K, row: V) -> Option<V> {

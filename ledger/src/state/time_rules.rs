@@ -168,6 +168,11 @@ impl TimeRules {
         Outcome::Done
     }
 
+    /// Whether rules know of a tenant; if not, it is bound by the limits that nodes bring.
+    pub(super) fn knows(&self, scope: Scope) -> bool {
+        self.tenants.contains_key(&scope)
+    }
+
     /// What binds a tenant whose limits a node brings: those that rules make of the newest that are known.
     pub(super) fn binding(&mut self, limits: &TenantLimits) -> TenantLimits {
         if self.tenants.get(&limits.scope).is_some_and(|tenant| limits.store_version() > tenant.own.version) {

@@ -198,7 +198,7 @@ impl State {
             !open.attached && open.amounts == Amounts::default() && open.tenants.iter().any(|hold| hold.scope == scope)
         };
         let leased = self.nodes.iter().filter(|(_, row)| self.stamp.0 < row.renewed.0 + LEASE_US);
-        leased.filter(move |(_, row)| row.open.values().any(is_slice)).map(|(&node, _)| node)
+        leased.filter(move |(_, row)| row.open.values().any(|open| is_slice(open))).map(|(&node, _)| node)
     }
 
     /// Reservations of earlier lives of a node that were charged in full and may yet be corrected, with what that was.
@@ -386,7 +386,7 @@ impl State {
     pub(crate) fn holds_units(&self, node: NodeId, row: &NodeRow) -> bool {
         let is_lent = |slice: LentSlice| slice.is_leased || (slice.permits > 0 && !row.is_silent);
         let is_held = |open: &Reservation| open.attached || open.slice.is_some_and(is_lent);
-        self.pools.are_held_by(node) || row.open.values().any(is_held)
+        self.pools.are_held_by(node) || row.open.values().any(|open| is_held(open))
     }
 
     #[cfg(test)]
