@@ -5,15 +5,18 @@ use bytes::Bytes;
 use dialects::asked::RequestOutline;
 use dialects::tokens::{Meter, Tokenizer};
 use engine::error::Error;
-use engine::off_reactor::{is_large, words_off_reactor};
+use engine::off_reactor::words_off_reactor;
 use std::sync::Arc;
+
+/// Up to so many bytes what is known is found in a tenth of a millisecond.
+const KNOWN_BYTES_MAX: usize = 1 << 20;
 
 /// Counts the prompt of a body.
 ///
 /// # Errors
 /// When the node is ending.
 pub(crate) async fn count(asked: &Arc<RequestOutline>, body: &Bytes, tokenizer: Tokenizer) -> Result<u64, Error> {
-    if !is_large(body)
+    if body.len() <= KNOWN_BYTES_MAX
         && let Some(tokens) = asked.count_known_prompt(body, tokenizer)
     {
         return Ok(tokens);

@@ -23,6 +23,9 @@ const CHOICES_MAX: u64 = 128;
 /// No model writes more at once; larger numbers are mistakes.
 const OUTPUT_MAX: u64 = 1 << 31;
 
+/// Turns of a conversation are counted, and known again, in stretches of at least so many bytes.
+const STRETCH_BYTES: usize = 4 << 10;
+
 /// A request as read, with the places in the client's bytes that may change.
 #[derive(Clone, Debug)]
 pub struct RequestOutline {
@@ -44,6 +47,8 @@ pub struct RequestOutline {
     prompts: Vec<NamedRange>,
     schemas: Vec<NamedRange>,
     others: Vec<NamedRange>,
+    /// Commas between elements of its arrays, at which these fall into stretches. Turns that are added leave the earlier ones as they are.
+    cuts: Vec<usize>,
 }
 
 /// A member at the top, and where its value stands.
@@ -108,8 +113,10 @@ impl<N: Names> Field for KnownTop<N> {
 /// [`Error::Invalid`] names the member that is missing or of a wrong type.
 pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     let text = utf8(body)?;
-    let members = json::members::<KnownTop<N>>(text).map_err(|cause| not_json(&cause))?;
-    let mut asked = RequestOutline::empty(wire, text);
+    let mut cuts: Vec<usize> = Vec::new();
+    let cut = |at: usize| cuts.extend((at >= cuts.last().unwrap_or(&0) + STRETCH_BYTES).then_some(at));
+    let members = json::members_with::<KnownTop<N>>(text, cut).map_err(|cause| not_json(&cause))?;
+    let mut asked = RequestOutline { cuts, ..RequestOutline::empty(wire, text) };
     let mut has_prompt = false;
     for Member { field: KnownTop(top, _), raw } in members {
         has_prompt |= top == Top::Prompt(N::PROMPT);
@@ -171,6 +178,7 @@ impl RequestOutline {
             prompts: Vec::new(),
             schemas: Vec::new(),
             others: Vec::new(),
+            cuts: Vec::new(),
         }
     }
 
@@ -273,10 +281,7 @@ impl RequestOutline {
         let Ok(text) = from_utf8(body) else { return Vec::new() };
         let prompts = prompts.into_iter().map(|(_, at)| &text[at.clone()]);
         let messages = prompts.flat_map(|prompt| elements("messages", prompt).unwrap_or_default());
-        let members = messages.flat_map(|message| {
-            let members = serde_json::from_str::<Members<'_>>(message.raw);
-            members.map_or_else(|_| Vec::new(), |Members(members)| members)
-        });
+        let members = messages.filter_map(|message| Members::of(message.raw)).flat_map(|Members(members)| members);
         members.filter(|(name, raw)| name == "role" && *raw == DEVELOPER).map(|(_, raw)| range_in(text, raw)).collect()
     }
 
@@ -331,12 +336,28 @@ impl RequestOutline {
     fn count_with(&self, meter: &mut Meter, body: &[u8]) -> u64 {
         let text = |range: &Range<usize>| from_utf8(&body[range.clone()]).unwrap_or_default();
         for (_, prompt) in &self.prompts {
-            json::written(text(prompt), &mut |piece| meter.add(piece));
+            for stretch in self.stretches(prompt) {
+                let count = |meter: &mut Meter| json::written(text(&stretch), &mut |piece| meter.add(piece));
+                if stretch.len() >= STRETCH_BYTES / 2 {
+                    meter.add_known(&body[stretch.clone()], count)
+                } else {
+                    count(meter)
+                }
+            }
         }
         for (_, schema) in &self.schemas {
             meter.add(Piece::Text(text(schema)));
         }
         meter.tokens().saturating_add(PER_REQUEST)
+    }
+
+    /// A member's value in stretches: itself, or some elements of it each.
+    fn stretches(&self, value: &Range<usize>) -> impl Iterator<Item = Range<usize>> {
+        let place = |at: usize| self.cuts.partition_point(|&cut| cut < at);
+        let cuts = &self.cuts[place(value.start)..place(value.end)];
+        let bracket = usize::from(!cuts.is_empty());
+        let starts = [value.start + bracket].into_iter().chain(cuts.iter().map(|cut| cut + 1));
+        starts.zip(cuts.iter().copied().chain([value.end - bracket])).map(|(start, end)| start..end)
     }
 }
 
@@ -415,7 +436,36 @@ fn integer(param: &'static str, raw: &str, least: u64, most: u64) -> Result<Opti
 
 #[cfg(test)]
 mod tests {
+    use crate::tokens::{Meter, PER_MESSAGE, PER_REQUEST, Tokenizer};
     use crate::{Route, Wire};
+    use serde_json::json;
+
+    #[test]
+    fn a_conversation_that_grows_is_counted_as_its_texts_are_and_only_what_is_new_takes_room() {
+        let said = |turn: usize| format!("{turn}\t\"é\",\n").repeat([3, 900, 40][turn % 3]);
+        for tokenizer in Tokenizer::COUNTING {
+            let (mut turns, mut expected) = (Vec::new(), PER_REQUEST);
+            for turn in 0..40 {
+                turns.push(json!({"role": "user", "content": said(turn)}));
+                expected += PER_MESSAGE + tokenizer.count(&said(turn));
+                let body = format!("{:#}", json!({"model": "m", "messages": turns, "stop": ["a", "b"]})).into_bytes();
+                let asked = Wire::head(&Route::of(Wire::Chat), &body).unwrap();
+                assert_eq!(asked.count_prompt(&body, Meter::new(tokenizer)), expected, "{tokenizer:?} {turn}");
+                assert_eq!(asked.count_known_prompt(&body, tokenizer), Some(expected));
+            }
+        }
+    }
+
+    #[test]
+    fn a_stretch_that_had_no_room_is_not_known_afterwards() {
+        let turns: Vec<_> = (0..9).map(|turn| json!({"content": format!("new {turn} ").repeat(3_000)})).collect();
+        let body = json!({"model": "m", "messages": turns}).to_string().into_bytes();
+        let asked = Wire::head(&Route::of(Wire::Chat), &body).unwrap();
+        assert_eq!(asked.count_known_prompt(&body, Tokenizer::O200kBase), None);
+        let counted = asked.count_prompt(&body, Meter::new(Tokenizer::O200kBase));
+        let each = turns.iter().map(|turn| Tokenizer::O200kBase.count(turn["content"].as_str().unwrap()));
+        assert_eq!(counted, each.sum::<u64>() + PER_REQUEST);
+    }
 
     #[test]
     fn what_later_steps_ask_for_is_told_by_name_and_of_two_the_last_counts() {

@@ -29,7 +29,7 @@ pub(crate) fn without(body: &[u8]) -> Option<Vec<u8>> {
     if !may_have(body) {
         return None;
     }
-    let Members(members) = serde_json::from_slice(body).ok()?;
+    let Members(members) = Members::of_body(body)?;
     let is_line = |raw: &str| Fields::of("", raw).ok().and_then(|mut part| part.take("text")).is_some_and(is_started);
     let written = object_text(|o| {
         for (name, raw) in &members {

@@ -1,5 +1,7 @@
 //! Writes JSON as text, in the order in which it is said, with parts of it as they stand elsewhere.
 
+use escapes::write as quote;
+
 /// An object in the making; whoever opens it closes it.
 #[derive(Debug)]
 pub(crate) struct Object<'a> {
@@ -34,10 +36,6 @@ pub(crate) fn array_text(write: impl FnOnce(&mut Array<'_>)) -> String {
     write(&mut Array { out: &mut out, is_first: true });
     out.push(b']');
     String::from_utf8(out).expect("it is written from texts")
-}
-
-fn quote(out: &mut Vec<u8>, text: &str) {
-    serde_json::to_writer(out, text).expect("a text is JSON, and memory takes it");
 }
 
 /// A model's name as a part of a path.

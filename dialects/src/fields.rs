@@ -2,6 +2,7 @@
 //! path, so that nothing a client asked for is lost in silence. Builds no tree; what is not looked at stays text.
 
 use crate::error::Error;
+use crate::json::{self, Cursor};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -77,9 +78,7 @@ impl<'a> Fields<'a> {
 
     /// Takes a text.
     pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Error> {
-        self.take(name)
-            .map(|raw| serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "a string")))
-            .transpose()
+        self.take(name).map(|raw| json::string(raw).ok_or_else(|| wrong(&self.path(name), "a string"))).transpose()
     }
 
     /// Takes a text that must be there.
@@ -213,7 +212,7 @@ impl<'a> At<'a> {
 
     /// The value as an object.
     pub(crate) fn fields(&self) -> Result<Fields<'a>, Error> {
-        let Members(members) = serde_json::from_str(self.raw).map_err(|_| wrong(&self.at, "an object"))?;
+        let Members(members) = Members::of(self.raw).ok_or_else(|| wrong(&self.at, "an object"))?;
         Ok(Fields { at: self.at.clone(), members, left_out: self.left_out.clone() })
     }
 
@@ -230,18 +229,15 @@ impl<'a> At<'a> {
 
     /// The elements of the array that the value is.
     pub(crate) fn elements(&self) -> Result<Vec<At<'a>>, Error> {
-        let values: Vec<&RawValue> = serde_json::from_str(self.raw).map_err(|_| wrong(&self.at, "an array"))?;
-        let place = |(i, raw): (usize, &'a RawValue)| At {
-            at: format!("{}[{i}]", self.at),
-            raw: raw.get(),
-            left_out: self.left_out.clone(),
-        };
+        let values = json::elements(self.raw).ok_or_else(|| wrong(&self.at, "an array"))?;
+        let place =
+            |(i, raw): (usize, &'a str)| At { at: format!("{}[{i}]", self.at), raw, left_out: self.left_out.clone() };
         Ok(values.into_iter().enumerate().map(place).collect())
     }
 
     /// The value as a text, if it is one.
     pub(crate) fn text(&self) -> Option<String> {
-        serde_json::from_str(self.raw).ok()
+        json::string(self.raw)
     }
 }
 
@@ -295,6 +291,23 @@ pub(crate) fn camel(name: &str) -> String {
 
 /// Every member of an object, values as they stand.
 pub(crate) struct Members<'a>(pub(crate) Vec<(Cow<'a, str>, &'a str)>);
+
+impl<'a> Members<'a> {
+    /// Those of the object that `raw` is. Quicker over long texts than serde, which can say what is wrong.
+    pub(crate) fn of(raw: &'a str) -> Option<Self> {
+        let (mut cursor, mut members) = (Cursor::new(raw), Vec::with_capacity(8));
+        cursor.object(|cursor, name| {
+            members.push((name.text()?, cursor.value()?));
+            Some(())
+        })?;
+        cursor.end().map(|()| Self(members))
+    }
+
+    /// The same of a body.
+    pub(crate) fn of_body(body: &'a [u8]) -> Option<Self> {
+        Self::of(simdutf8::basic::from_utf8(body).ok()?)
+    }
+}
 
 impl<'de> Deserialize<'de> for Members<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

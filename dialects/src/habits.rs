@@ -44,7 +44,7 @@ pub fn without_litellms(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequ
     if !in_metadata && ITS_OWN.iter().all(|name| asked.range_of(name).is_none()) {
         return None;
     }
-    let Members(members) = serde_json::from_slice(body).ok()?;
+    let Members(members) = Members::of_body(body)?;
     let first = |raw: &str| {
         let tags = elements("tags", raw).ok()?;
         serde_json::from_str::<String>(tags.first()?.raw).ok()

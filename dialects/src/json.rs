@@ -33,11 +33,19 @@ pub trait Field: Sized {
 /// # Errors
 /// When the text is not one JSON object.
 pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::Error> {
+    members_with(text, |_| {})
+}
+
+/// The same; `comma` is told where each comma stands between the elements of a member that is an array.
+pub(crate) fn members_with<F: Field>(
+    text: &str,
+    mut comma: impl FnMut(usize),
+) -> Result<Vec<Member<'_, F>>, serde_json::Error> {
     let mut found = Vec::with_capacity(8);
     let mut cursor = Cursor::new(text);
     let read = cursor.object(|cursor, name| {
         let field = F::named(&name.text()?);
-        let raw = cursor.value()?;
+        let raw = cursor.value_with(&mut comma)?;
         found.extend(field.map(|field| Member { field, raw }));
         Some(())
     });
@@ -48,6 +56,21 @@ pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::E
     let crate::fields::Members(members) = serde_json::from_str(text)?;
     let known = members.into_iter().filter_map(|(name, raw)| F::named(&name).map(|field| Member { field, raw }));
     Ok(known.collect())
+}
+
+/// The values of the array that `raw` is, as they stand.
+pub(crate) fn elements(raw: &str) -> Option<Vec<&str>> {
+    let (mut cursor, mut values) = (Cursor::new(raw), Vec::new());
+    cursor.array(|cursor| cursor.value().map(|value| values.push(value)))?;
+    cursor.end().map(|()| values)
+}
+
+/// What the string says that `raw` is.
+pub(crate) fn string(raw: &str) -> Option<String> {
+    let mut cursor = Cursor::new(raw);
+    let written = cursor.string()?;
+    cursor.end()?;
+    written.text().map(Cow::into_owned)
 }
 
 /// Reads a value of an upstream. Of members that stand there twice, which no reader of ours takes, the last one counts; `mended` holds the
@@ -67,8 +90,8 @@ pub(crate) fn soft<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer:
 }
 
 /// Where `part`, a slice of `whole`, stands in it.
-pub fn range_in(whole: &str, part: &str) -> Range<usize> {
-    let start = part.as_ptr() as usize - whole.as_ptr() as usize;
+pub fn range_in(whole: &(impl AsRef<[u8]> + ?Sized), part: &str) -> Range<usize> {
+    let start = part.as_ptr() as usize - whole.as_ref().as_ptr() as usize;
     start..start + part.len()
 }
 
@@ -86,11 +109,15 @@ pub fn texts(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
     });
 }
 
-/// The same, with texts that have escapes as they stand.
+/// The same, with texts that have escapes as they stand; also of several values with commas between them.
 pub(crate) fn written(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
-    if pieces(&mut Cursor::new(raw), DEPTH_MAX, sink).is_none() {
-        sink(Piece::Text(raw));
+    let mut cursor = Cursor::new(raw);
+    while pieces(&mut cursor, DEPTH_MAX, sink).is_some() {
+        if !cursor.comma() {
+            return;
+        }
     }
+    sink(Piece::Text(raw));
 }
 
 /// What a string says that stands in JSON so; one that is broken, as it stands.

@@ -108,13 +108,9 @@ fn long_strings(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         loop {
             let start = from + memchr::memchr(b'"', text.get(from..)?)? + 1;
-            let mut end = start;
-            loop {
-                end += memchr::memchr2(b'"', b'\\', text.get(end..)?)?;
-                if text[end] == b'"' {
-                    break;
-                }
-                end += 2;
+            let mut end = start + memchr::memchr2(b'"', b'\\', &text[start..])?;
+            if text[end] != b'"' {
+                end += escapes::end(&text[end..])?;
             }
             from = end + 1;
             if end - start >= SHARED_MIN {

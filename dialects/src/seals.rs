@@ -96,7 +96,7 @@ pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     if !others(own).any(|mark| memmem::find(body, mark.as_bytes()).is_some()) {
         return None;
     }
-    let Members(members) = serde_json::from_slice(body).ok()?;
+    let Members(members) = Members::of_body(body)?;
     let written = object_text(|o| {
         for (name, raw) in &members {
             match elements(list, raw) {

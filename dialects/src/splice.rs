@@ -64,21 +64,20 @@ fn rename_caps(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>, edits
 
 /// What the model takes for the amount of thinking, where it does not take what its client says.
 fn other_thinking(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> Option<(Range<usize>, String)> {
-    let text = from_utf8(body).ok()?;
-    let member = |name: &str| asked.range_of(name).map(|at| &text[at]);
+    let member = |name: &str| from_utf8(&body[asked.range_of(name)?]).ok();
     let raw = match asked.wire {
         Wire::Chat => member("reasoning_effort")?,
         Wire::Responses => Fields::of("", member("reasoning")?).ok()?.take("effort")?,
         Wire::Anthropic if changes.profile.is_claude() => {
             let raw = member("thinking")?;
-            return Some((range_in(text, raw), changes.profile.model.form_of_thinking(raw)?));
+            return Some((range_in(body, raw), changes.profile.model.form_of_thinking(raw)?));
         }
         _ => return None,
     };
     let word = raw.trim_matches('"');
     let how = if word == "none" { Thinking::Off } else { Thinking::Effort(Effort::of(word)?) };
     let taken = changes.profile.model.effort(how).filter(|taken| *taken != word)?;
-    Some((range_in(text, raw), quoted(taken)))
+    Some((range_in(body, raw), quoted(taken)))
 }
 
 /// Writes the cap where there is none. Where members come twice, one without a number would be no cap to a parser that

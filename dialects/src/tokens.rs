@@ -24,6 +24,10 @@ const SLICE: usize = 16 << 10;
 
 /// Tells texts with escapes from others that say just that.
 const ESCAPED: u8 = 1 << 7;
+/// Tells parts of requests from texts.
+const OF_REQUEST: u8 = 1 << 6;
+
+static MEMO: LazyLock<Memo> = LazyLock::new(Memo::new);
 
 /// How prompts are counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +87,6 @@ impl Tokenizer {
 
     /// The same, if the text is known or has no more bytes than there is `room` for; takes these from it.
     fn count_within(self, written: Written<'_>, room: &mut usize) -> Option<u64> {
-        static MEMO: LazyLock<Memo> = LazyLock::new(Memo::new);
         let read = || match written {
             Written::Plain(text) => Cow::Borrowed(text),
             Written::Escaped(text) => json::unescaped(text),
@@ -101,8 +104,8 @@ impl Tokenizer {
         };
         // A long text is known by how it stands there, so that one which comes again is not even read.
         match written {
-            Written::Plain(text) if text.len() >= BYTES_MIN => MEMO.count(salt, text, count),
-            Written::Escaped(text) if text.len() >= BYTES_MIN => MEMO.count(salt | ESCAPED, text, count),
+            Written::Plain(text) if text.len() >= BYTES_MIN => MEMO.count(salt, text.as_bytes(), count),
+            Written::Escaped(text) if text.len() >= BYTES_MIN => MEMO.count(salt | ESCAPED, text.as_bytes(), count),
             _ => count(),
         }
     }
@@ -204,6 +207,19 @@ impl Meter {
             Piece::Image => PER_IMAGE,
             Piece::Opaque(bytes) => bytes as u64 / 4 + 1,
         });
+    }
+
+    /// Adds what a part of a request came to before, without a look into it; `count` adds the pieces of one that is new.
+    pub(crate) fn add_known(&mut self, part: &[u8], count: impl FnOnce(&mut Self)) {
+        if !self.had_room() {
+            return;
+        }
+        let before = self.counted;
+        let tokens = MEMO.count(OF_REQUEST | self.tokenizer as u8, part, || {
+            count(self);
+            self.had_room().then(|| self.counted - before)
+        });
+        self.counted = before.saturating_add(tokens.unwrap_or_default());
     }
 
     fn count(&mut self, text: Written<'_>) -> u64 {

@@ -247,6 +247,7 @@ impl Price {
             (units.requests, self.request_nano_usd, 1),
         ];
         all.into_iter()
+            .filter(|(count, ..)| *count > 0)
             .map(|(count, price, per)| u128::from(count) * u128::from(price.unwrap_or(0)) * PARTS / per)
             .sum()
     }

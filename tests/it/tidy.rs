@@ -9,11 +9,12 @@ use toml::{Table, Value};
 const LINES_MAX: usize = 600;
 
 /// Which of our crates each crate may build on.
-const LAYERS: [(&str, &[&str]); 20] = [
+const LAYERS: [(&str, &[&str]); 21] = [
     ("base", &[]),
     ("ledger", &[]),
     ("tokenizer", &[]),
-    ("dialects", &["tokenizer"]),
+    ("escapes", &[]),
+    ("dialects", &["escapes", "tokenizer"]),
     ("firewall", &[]),
     ("proto", &["ledger"]),
     ("raft", &["base", "ledger", "proto"]),

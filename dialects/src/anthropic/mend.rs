@@ -4,10 +4,12 @@
 use crate::build::{Array, Object, array_text, object_text, quoted};
 use crate::fields::{At, Members, elements};
 use crate::fit::shorter;
+use crate::json;
 use crate::refused_parts::right_label;
 use crate::schema::with_properties;
-use memchr::memmem;
+use aho_corasick::packed::Searcher;
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 /// The longest id of a call that it takes, of plain letters.
 const CALL_ID_MAX: usize = 64;
@@ -17,7 +19,7 @@ pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
     if !may_be_refused(body) {
         return None;
     }
-    let Members(members) = serde_json::from_slice(body).ok()?;
+    let Members(members) = Members::of_body(body)?;
     let mut is_changed = false;
     let written = object_text(|o| {
         for (name, raw) in &members {
@@ -40,36 +42,59 @@ pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
     is_changed.then(|| written.into_bytes())
 }
 
+/// Members that may be refused, each with how its value begins then.
+type Suspect = (&'static str, fn(&[u8]) -> bool);
+const SUSPECTS: [Suspect; 6] = [
+    ("\"signature\"", |value| value.starts_with(b"\"\"")),
+    ("\"tool_use_id\"", is_odd_id),
+    ("\"text\"", may_be_blank),
+    ("\"content\"", may_be_blank),
+    ("\"media_type\"", |value| value.starts_with(b"\"image/")),
+    ("\"input_schema\"", |value| value.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(b"}"))),
+];
+
+/// An answer that is to be gone on with has the first of these last.
+const ROLES: [&str; 2] = ["\"assistant\"", "\"user\""];
+
 /// Whether a look at names and beginnings of values finds something that may be refused. Most requests have none of it.
 fn may_be_refused(body: &[u8]) -> bool {
-    let any = |name: &str, is: fn(&[u8]) -> bool| {
-        let values = memmem::find_iter(body, name.as_bytes()).filter_map(|at| {
-            let rest = body[at + name.len()..].trim_ascii_start();
-            Some(rest.strip_prefix(b":")?.trim_ascii_start())
-        });
-        values.into_iter().any(is)
-    };
-    let is_blank = |value: &[u8]| matches!(value, [b'"', b'"' | b' ', ..] | [b'"', b'\\', b'n' | b'r' | b't', ..]);
-    let is_odd_id = |value: &[u8]| {
-        let id = value.get(1..).unwrap_or_default().split(|byte| *byte == b'"').next().unwrap_or_default();
-        !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) || id.len() > CALL_ID_MAX
-    };
-    let goes_on = || {
-        let last = |role: &str| memmem::rfind(body, role.as_bytes());
-        last("\"assistant\"") > last("\"user\"")
-    };
-    any("\"signature\"", |value| value.starts_with(b"\"\""))
-        || any("\"tool_use_id\"", is_odd_id)
-        || any("\"text\"", is_blank)
-        || any("\"content\"", is_blank)
-        || any("\"media_type\"", |value| value.starts_with(b"\"image/"))
-        || any("\"input_schema\"", |value| value.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(b"}")))
-        || goes_on()
+    // All in one pass. There is no such search on processors without vector instructions.
+    static WORDS: LazyLock<Option<Searcher>> =
+        LazyLock::new(|| Searcher::new(SUSPECTS.map(|(name, _)| name).into_iter().chain(ROLES)));
+    let Some(words) = &*WORDS else { return true };
+    let mut goes_on = false;
+    for word in words.find_iter(body) {
+        let Some((_, is_suspect)) = SUSPECTS.get(word.pattern().as_usize()) else {
+            goes_on = body[word.range()] == *ROLES[0].as_bytes();
+            continue;
+        };
+        let value = body[word.end()..].trim_ascii_start().strip_prefix(b":");
+        if value.is_some_and(|value| is_suspect(value.trim_ascii_start())) {
+            return true;
+        }
+    }
+    goes_on
+}
+
+fn is_odd_id(value: &[u8]) -> bool {
+    let id = value.get(1..).unwrap_or_default().split(|byte| *byte == b'"').next().unwrap_or_default();
+    !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) || id.len() > CALL_ID_MAX
+}
+
+/// Whether a value may be a text of nothing but white space. Many begin with some, as the numbered lines of a file do.
+fn may_be_blank(value: &[u8]) -> bool {
+    let Some(text) = value.strip_prefix(b"\"") else { return false };
+    let mut rest = text;
+    while let [b' ', behind @ ..] | [b'\\', b'n' | b'r' | b't', behind @ ..] = rest {
+        rest = behind;
+    }
+    // What is no plain ASCII may be white space of another kind.
+    matches!(rest, [b'"', ..]) || rest.len() < text.len() && matches!(rest, [b'\\' | 0x80.., ..])
 }
 
 /// Writes a turn, unless nothing of it is left; whether it is another one.
 fn turn(array: &mut Array<'_>, turn: &At<'_>, is_last: bool) -> bool {
-    let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(turn.raw) else {
+    let Some(Members(members)) = Members::of(turn.raw) else {
         array.raw(turn.raw);
         return false;
     };
@@ -98,7 +123,7 @@ enum Written {
 }
 
 fn text(raw: &str, is_unfinished: bool) -> Written {
-    let Ok(text) = serde_json::from_str::<String>(raw) else { return Written::Same };
+    let Some(text) = json::string(raw) else { return Written::Same };
     let kept = text.trim_end();
     match () {
         () if kept.is_empty() => Written::Nothing,
@@ -133,7 +158,7 @@ fn parts(parts: &[At<'_>], is_unfinished: bool) -> Written {
 }
 
 fn part(part: &At<'_>, is_unfinished: bool) -> Written {
-    let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(part.raw) else { return Written::Same };
+    let Some(Members(members)) = Members::of(part.raw) else { return Written::Same };
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let with = |name: &str, raw: &str| Written::Other(object_text(|o| replace(o, &members, name, raw)));
     let id = |name: &str| {
@@ -178,7 +203,7 @@ fn result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Written {
 
 /// A picture's source under its right label.
 fn source(raw: &str) -> Option<String> {
-    let Members(members) = serde_json::from_str(raw).ok()?;
+    let Members(members) = Members::of(raw)?;
     let text = |wanted: &str| {
         let (_, raw) = members.iter().find(|(name, _)| name == wanted)?;
         raw.strip_prefix('"')?.strip_suffix('"')
@@ -188,7 +213,7 @@ fn source(raw: &str) -> Option<String> {
 }
 
 fn tool(array: &mut Array<'_>, tool: &At<'_>) -> bool {
-    let members = serde_json::from_str::<Members<'_>>(tool.raw).map(|Members(members)| members).unwrap_or_default();
+    let members = Members::of(tool.raw).map(|Members(members)| members).unwrap_or_default();
     let schema = members.iter().find(|(name, _)| name == "input_schema").map(|(_, raw)| *raw);
     match schema.map(|raw| (raw, with_properties(raw.to_owned()))).filter(|(raw, written)| raw != written) {
         Some((_, written)) => {
@@ -252,5 +277,17 @@ mod tests {
             {"role": "user", "content": [{"type": "tool_result", "tool_use_id": "toolu_1", "content": ""}]},
         ]});
         assert_eq!(mended_value(&body), None);
+    }
+
+    #[test]
+    fn a_text_that_only_begins_with_white_space_is_not_looked_into() {
+        let body =
+            |text: &str| format!(r#"{{"messages":[{{"role":"user","content":[{{"type":"text","text":"{text}"}}]}}]}}"#);
+        for blank in ["", " ", r" \n\t\r ", " \u{a0}", r"\n\u2003"] {
+            assert_eq!(mended(body(blank).as_bytes()).as_deref(), Some(&br#"{"messages":[]}"#[..]), "{blank:?}");
+        }
+        for text in [r"     1\tfn main() {}", r"\nword", "é"] {
+            assert!(!may_be_refused(body(text).as_bytes()), "{text:?}");
+        }
     }
 }

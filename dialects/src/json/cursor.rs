@@ -27,7 +27,7 @@ impl<'a> Written<'a> {
     pub(crate) fn text(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Plain(text) => Some(Cow::Borrowed(text)),
-            Self::Escaped(raw) => serde_json::from_str(raw).ok().map(Cow::Owned),
+            Self::Escaped(raw) => escapes::read(raw.strip_prefix('"')?.strip_suffix('"')?).map(Cow::Owned),
         }
     }
 }
@@ -86,10 +86,14 @@ impl<'a> Cursor<'a> {
 
     /// Goes past a value, however deep it is; gives it as it stands.
     pub(crate) fn value(&mut self) -> Option<&'a str> {
+        self.value_with(|_| {})
+    }
+
+    /// The same; of an array, `comma` is told where each comma between its own elements stands.
+    pub(crate) fn value_with(&mut self, mut comma: impl FnMut(usize)) -> Option<&'a str> {
         self.peek()?;
         let start = self.at;
-        // What closes the lists that are open.
-        let mut closing_next = Vec::new();
+        let mut lists = OpenLists::default();
         loop {
             match self.peek()? {
                 b'"' => {
@@ -98,7 +102,7 @@ impl<'a> Cursor<'a> {
                 open @ (b'{' | b'[') => {
                     self.at += 1;
                     if self.peek()? != closing(open) {
-                        closing_next.push(closing(open));
+                        lists.open(open);
                         if open == b'{' {
                             self.name()?;
                         }
@@ -110,9 +114,12 @@ impl<'a> Cursor<'a> {
                 _ => self.word()?,
             }
             loop {
-                let Some(&close) = closing_next.last() else { return Some(&self.text[start..self.at]) };
+                let Some(close) = lists.closing() else { return Some(&self.text[start..self.at]) };
                 match self.peek()? {
                     b',' => {
+                        if close == b']' && lists.depth == 1 {
+                            comma(self.at);
+                        }
                         self.at += 1;
                         if close == b'}' {
                             self.name()?;
@@ -121,7 +128,7 @@ impl<'a> Cursor<'a> {
                     }
                     byte if byte == close => {
                         self.at += 1;
-                        closing_next.pop();
+                        lists.close();
                     }
                     _ => return None,
                 }
@@ -129,29 +136,26 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Goes past a string.
-    pub(crate) fn string(&mut self) -> Option<Written<'a>> {
-        self.take(b'"')?;
-        let (start, mut has_escapes) = (self.at, false);
-        loop {
-            self.at += plain(self.rest());
-            match self.rest() {
-                [b'"', ..] => break,
-                [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => self.at += 2,
-                [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(|digit| digit.is_ascii_hexdigit()) => {
-                    self.at += 6;
-                }
-                _ => return None,
-            }
-            has_escapes = true;
-        }
-        self.at += 1;
-        Some(match has_escapes {
-            true => Written::Escaped(&self.text[start - 1..self.at]),
-            false => Written::Plain(&self.text[start..self.at - 1]),
-        })
+    /// Goes past a comma, if one is next.
+    pub(crate) fn comma(&mut self) -> bool {
+        self.take(b',').is_some()
     }
 
+    /// Goes past a string.
+    #[inline]
+    pub(crate) fn string(&mut self) -> Option<Written<'a>> {
+        self.take(b'"')?;
+        let start = self.at;
+        self.at += plain(self.rest());
+        if self.rest().first() == Some(&b'"') {
+            self.at += 1;
+            return Some(Written::Plain(&self.text[start..self.at - 1]));
+        }
+        self.at += escapes::end(self.rest())? + 1;
+        Some(Written::Escaped(&self.text[start - 1..self.at]))
+    }
+
+    #[inline]
     fn name(&mut self) -> Option<Written<'a>> {
         self.peek()?;
         let name = self.string()?;
@@ -200,6 +204,35 @@ impl<'a> Cursor<'a> {
 
     fn rest(&self) -> &'a [u8] {
         &self.text.as_bytes()[self.at..]
+    }
+}
+
+/// The lists that are open: a bit for each, which is set for an object. Few values need more than one word.
+#[derive(Debug, Default)]
+struct OpenLists {
+    depth: usize,
+    innermost: u64,
+    outer: Vec<u64>,
+}
+
+impl OpenLists {
+    fn open(&mut self, open: u8) {
+        if self.depth > 0 && self.depth.is_multiple_of(64) {
+            self.outer.push(self.innermost);
+        }
+        self.depth += 1;
+        self.innermost = self.innermost << 1 | u64::from(open == b'{');
+    }
+
+    fn close(&mut self) {
+        self.depth -= 1;
+        self.innermost =
+            if self.depth.is_multiple_of(64) { self.outer.pop().unwrap_or(0) } else { self.innermost >> 1 };
+    }
+
+    /// What closes the innermost one.
+    fn closing(&self) -> Option<u8> {
+        (self.depth > 0).then_some(if self.innermost & 1 == 1 { b'}' } else { b']' })
     }
 }
 
@@ -339,6 +372,19 @@ mod tests {
                 let text = format!("\"{}é{end}", "x".repeat(length));
                 assert_eq!(is_passed(&text), is_json(&text), "{text:?}");
                 assert_eq!(is_passed(&text), !end.as_bytes()[0].is_ascii_control());
+            }
+        }
+    }
+
+    #[test]
+    fn each_list_of_a_deep_value_needs_its_own_end() {
+        for depth in [63, 64, 65, 128, 129, 200] {
+            let is_object = |level: &usize| level.is_multiple_of(3);
+            let opens: String = (0..depth).map(|level| if is_object(&level) { "{\"a\":" } else { "[" }).collect();
+            for wrong in (0..depth).map(Some).chain([None]) {
+                let close = |level| if is_object(&level) == (wrong != Some(level)) { '}' } else { ']' };
+                let text = format!("{opens}1{}", (0..depth).rev().map(close).collect::<String>());
+                assert_eq!(is_passed(&text), wrong.is_none(), "{depth} {wrong:?}");
             }
         }
     }

@@ -27,9 +27,9 @@ impl Memo {
     }
 
     /// The count of `text`, from memory or by `count`, if that gives one. `salt` tells tokenizers apart.
-    pub(super) fn count(&self, salt: u8, text: &str, count: impl FnOnce() -> Option<u64>) -> Option<u64> {
+    pub(super) fn count(&self, salt: u8, text: &[u8], count: impl FnOnce() -> Option<u64>) -> Option<u64> {
         let mut hasher = HighwayHasher::new(self.key);
-        hasher.append(text.as_bytes());
+        hasher.append(text);
         hasher.append(&[salt]);
         let hash = hasher.finalize64();
         let slot = &self.slots[hash as usize % SLOTS];
@@ -54,11 +54,11 @@ mod tests {
     #[test]
     fn a_text_is_counted_once_for_each_tokenizer() {
         let memo = Memo::new();
-        assert_eq!(memo.count(0, "text", || None), None);
-        assert_eq!(memo.count(0, "text", || Some(7)), Some(7));
-        assert_eq!(memo.count(0, "text", || panic!("it is known")), Some(7));
-        assert_eq!(memo.count(1, "text", || Some(9)), Some(9));
-        assert_eq!(memo.count(0, "other", || Some(1 << 30)), Some(1 << 30));
-        assert_eq!(memo.count(0, "other", || Some(3)), Some(3));
+        assert_eq!(memo.count(0, b"text", || None), None);
+        assert_eq!(memo.count(0, b"text", || Some(7)), Some(7));
+        assert_eq!(memo.count(0, b"text", || panic!("it is known")), Some(7));
+        assert_eq!(memo.count(1, b"text", || Some(9)), Some(9));
+        assert_eq!(memo.count(0, b"other", || Some(1 << 30)), Some(1 << 30));
+        assert_eq!(memo.count(0, b"other", || Some(3)), Some(3));
     }
 }

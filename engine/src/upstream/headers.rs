@@ -4,7 +4,7 @@ use crate::routing::Target;
 use dialects::Family;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use store::config::HeaderPattern;
 
 /// So many names of headers that were held back are remembered.
@@ -146,12 +146,14 @@ pub fn passed_back(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
 
 /// How providers name a request, the surest first. Sources: platform.openai.com/docs/api-reference/debugging-requests,
 /// docs.anthropic.com/en/api/errors, learn.microsoft.com/azure/api-management (`apim-request-id`), and Amazon Bedrock's own.
-const THEIR_IDS: [&str; 6] =
-    ["x-request-id", "request-id", "apim-request-id", "x-ms-request-id", "x-amzn-requestid", "cf-ray"];
+static THEIR_IDS: LazyLock<[HeaderName; 6]> = LazyLock::new(|| {
+    ["x-request-id", "request-id", "apim-request-id", "x-ms-request-id", "x-amzn-requestid", "cf-ray"]
+        .map(HeaderName::from_static)
+});
 
 /// The provider's own id of a request, as its answer says it.
 pub fn id_at_provider(headers: &HeaderMap) -> Option<&HeaderValue> {
-    THEIR_IDS.iter().find_map(|name| headers.get(*name)).filter(|id| id.len() <= 200)
+    THEIR_IDS.iter().find_map(|name| headers.get(name)).filter(|id| id.len() <= 200)
 }
 
 #[cfg(test)]
