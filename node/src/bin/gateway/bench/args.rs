@@ -1,6 +1,6 @@
 //! The arguments of `gateway bench`.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
 use store::priority_names;
@@ -44,6 +44,12 @@ pub(crate) struct BenchArgs {
     /// Bytes of the prompt.
     #[arg(long, default_value_t = 256, conflicts_with = "trace")]
     pub(crate) prompt_bytes: usize,
+    /// Sends this request as it is, such as one that an agent has sent; it names the model and whether to stream.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["model", "trace", "prompt_bytes", "max_tokens", "stream"])]
+    pub(crate) body: Option<PathBuf>,
+    /// Whose protocol the requests speak.
+    #[arg(long, value_enum, default_value_t = Dialect::Openai, conflicts_with = "trace")]
+    pub(crate) dialect: Dialect,
     /// Output cap of each request: 16, or with a trace what the trace says was generated. With a trace and this, the
     /// trace's output is asked for in `x-bench-output-tokens` and `metadata.bench_output_tokens`, which a mock may
     /// honour.
@@ -70,6 +76,15 @@ pub(crate) struct BenchArgs {
     /// Draws no progress bar.
     #[arg(long, short)]
     pub(crate) quiet: bool,
+}
+
+/// The protocol of requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Dialect {
+    /// Chat completions.
+    Openai,
+    /// Messages.
+    Anthropic,
 }
 
 /// Priorities with their weights.

@@ -1,6 +1,6 @@
 //! One request: sent, read to its end, judged.
 
-use super::args::BenchArgs;
+use super::args::{BenchArgs, Dialect};
 use super::plan::Job;
 use anyhow::{Context, bail};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -26,6 +26,7 @@ pub(crate) struct Caller {
     /// One for each API key; they take turns, too.
     bearers: Arc<[HeaderValue]>,
     keeps_ids: bool,
+    dialect: Dialect,
 }
 
 /// How a request ended.
@@ -126,8 +127,12 @@ impl Caller {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let connections = if args.http2 { args.concurrency.div_ceil(STREAMS) } else { 1 };
         let clients = (0..connections.max(1)).map(|_| client(args)).collect::<Result<_, _>>()?;
+        let path = match args.dialect {
+            Dialect::Openai => "chat/completions",
+            Dialect::Anthropic => "messages",
+        };
         let urls = endpoint.split(',').map(|one| {
-            let url = format!("{}/v1/chat/completions", one.trim().trim_end_matches('/').trim_end_matches("/v1"));
+            let url = format!("{}/v1/{path}", one.trim().trim_end_matches('/').trim_end_matches("/v1"));
             Url::parse(&url).with_context(|| format!("`{one}` is no URL"))
         });
         let urls: Arc<[Url]> = urls.collect::<anyhow::Result<_>>()?;
@@ -144,7 +149,7 @@ impl Caller {
         if bearers.is_empty() {
             bail!("the file of keys holds none");
         }
-        Ok(Self { clients, urls, bearers, keeps_ids: args.csv.is_some() })
+        Ok(Self { clients, urls, bearers, keeps_ids: args.csv.is_some(), dialect: args.dialect })
     }
 
     /// Sends one request and reads its answer to the end.
@@ -155,6 +160,9 @@ impl Caller {
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, self.bearers[turn % self.bearers.len()].clone());
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if self.dialect == Dialect::Anthropic {
+            headers.insert("anthropic-version", HeaderValue::from_static("2023-06-01"));
+        }
         if let Some(priority) = job.priority {
             headers.insert(PRIORITY, HeaderValue::from(u16::from(priority)));
         }
@@ -192,13 +200,19 @@ impl Caller {
             sample.request_id = header("x-tokligence-request-id").unwrap_or_default().to_owned();
         }
         let is_ok = response.status().is_success();
-        let mut tail = Vec::new();
+        let [of_prompt, of_answer]: [&[u8]; 2] = match self.dialect {
+            Dialect::Openai => [b"\"prompt_tokens\":", b"\"completion_tokens\":"],
+            Dialect::Anthropic => [b"\"input_tokens\":", b"\"output_tokens\":"],
+        };
+        // Anthropic tells the tokens of the prompt at the beginning.
+        let (mut tail, mut told_first) = (Vec::new(), None);
         loop {
             match response.chunk().await {
                 Ok(Some(bytes)) => {
                     sample.first_byte.get_or_insert_with(|| origin.elapsed());
                     tail.extend_from_slice(&bytes);
                     if stream && is_ok && tail.len() > 2 * TAIL {
+                        told_first.get_or_insert_with(|| number_after(&tail[..TAIL], of_prompt));
                         tail.drain(..tail.len() - TAIL);
                     }
                 }
@@ -211,13 +225,15 @@ impl Caller {
         }
         sample.outcome = if !is_ok {
             refusal(&tail)
-        } else if stream && !ends_properly(&tail) {
+        } else if stream && self.dialect == Dialect::Openai && !ends_properly(&tail) {
             Outcome::Broken("the stream ended without [DONE]".to_owned())
+        } else if stream && self.dialect == Dialect::Anthropic && !ends_with_stop(&tail) {
+            Outcome::Broken("the stream ended without message_stop".to_owned())
         } else {
             Outcome::Ok
         };
-        sample.prompt_tokens = number_after(&tail, b"\"prompt_tokens\":").unwrap_or(0);
-        sample.completion_tokens = number_after(&tail, b"\"completion_tokens\":").unwrap_or(0);
+        sample.prompt_tokens = number_after(&tail, of_prompt).or(told_first.flatten()).unwrap_or(0);
+        sample.completion_tokens = number_after(&tail, of_answer).unwrap_or(0);
     }
 }
 
@@ -242,6 +258,12 @@ fn client(args: &BenchArgs) -> anyhow::Result<reqwest::Client> {
 
 fn ends_properly(tail: &[u8]) -> bool {
     tail.trim_ascii_end().ends_with(b"data: [DONE]")
+}
+
+fn ends_with_stop(tail: &[u8]) -> bool {
+    let last = tail.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().and_then(|line| line.strip_prefix(b"data:"));
+    let event = last.and_then(|data| serde_json::from_slice::<serde_json::Value>(data).ok());
+    event.is_some_and(|event| event["type"] == "message_stop")
 }
 
 /// Reads an error envelope of any of the dialects.

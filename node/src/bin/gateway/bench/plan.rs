@@ -1,10 +1,12 @@
 //! What is sent, and when: decided before the run, without randomness, so that two runs send the same.
 
-use super::args::{BenchArgs, Mix};
+use super::args::{BenchArgs, Dialect, Mix};
 use super::trace::{self, Arrival};
-use anyhow::bail;
+use anyhow::{Context, bail};
 use bytes::Bytes;
+use serde::Deserialize;
 use serde_json::json;
+use std::path::Path;
 use std::time::Duration;
 
 const DEFAULT_REQUESTS: u64 = 1_000;
@@ -22,6 +24,7 @@ pub(crate) struct Plan {
     model: String,
     max_tokens: Option<u64>,
     stream: bool,
+    dialect: Dialect,
     priorities: Vec<u8>,
 }
 
@@ -91,10 +94,12 @@ impl Plan {
             model: args.model.clone(),
             max_tokens: args.max_tokens,
             stream: args.stream,
+            dialect: args.dialect,
             priorities: args.priority_mix.as_ref().map(spread).unwrap_or_default(),
         };
-        match &args.trace {
-            Some(path) => {
+        match (&args.trace, &args.body) {
+            (_, Some(path)) => plan.take_body(path)?,
+            (Some(path), None) => {
                 let arrivals = trace::read(path, args.limit)?;
                 let available = arrivals.len() as u64;
                 plan.requests = Some(args.requests.unwrap_or(available).min(available));
@@ -102,7 +107,7 @@ impl Plan {
                 plan.prompts =
                     Prompts::Trace { arrivals, time_scale: args.time_scale, token_text: args.token_text.clone() };
             }
-            None => {
+            (None, None) => {
                 let prompt = "the quick brown fox jumps over the lazy dog ".chars().cycle();
                 let prompt: String = prompt.take(args.prompt_bytes).collect();
                 let cap = args.max_tokens.unwrap_or(DEFAULT_MAX_TOKENS);
@@ -110,6 +115,22 @@ impl Plan {
             }
         }
         Ok(plan)
+    }
+
+    /// Sends the request of a file every time.
+    fn take_body(&mut self, path: &Path) -> anyhow::Result<()> {
+        #[derive(Deserialize)]
+        struct Head {
+            model: String,
+            stream: Option<bool>,
+        }
+        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {} as UTF-8", path.display()))?;
+        let text = text.trim_start_matches('\u{feff}');
+        let no_request = || format!("{} is to hold one request: a JSON object with a `model`", path.display());
+        let Head { model, stream } = serde_json::from_str(text).with_context(no_request)?;
+        (self.model, self.stream) = (model, stream == Some(true));
+        self.prompts = Prompts::Same { body: Bytes::copy_from_slice(text.as_bytes()) };
+        Ok(())
     }
 
     /// The same requests as a closed loop of another length.
@@ -162,6 +183,8 @@ impl Plan {
         });
         if self.stream {
             body["stream"] = json!(true);
+        }
+        if self.stream && self.dialect == Dialect::Openai {
             body["stream_options"] = json!({"include_usage": true});
         }
         if let Some(tokens) = wished_output.filter(|&tokens| tokens != max_tokens) {

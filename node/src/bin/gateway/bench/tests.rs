@@ -17,7 +17,7 @@ struct Cli {
 }
 
 async fn bench(upstream: &Upstream, args: &[&str]) -> Summary {
-    let args = Cli::parse_from([&["bench", "--model", "m"], args].concat()).bench;
+    let args = Cli::parse_from([&["bench"], args].concat()).bench;
     let plan = Arc::new(Plan::new(&args).unwrap());
     let caller = Caller::new(&format!("http://{}", upstream.addr()), "key", &args).unwrap();
     let run = Drive::new(Arc::clone(&plan), caller).run(&ProgressBar::hidden()).await;
@@ -40,6 +40,27 @@ async fn a_closed_loop_keeps_its_concurrency_and_its_mix() {
     assert_eq!(shares, [(Some(0), 10), (Some(5), 30)]);
     let first = upstream.calls().iter().filter(|call| call.header("x-tokligence-priority") == Some("0")).count();
     assert_eq!(first, 10);
+}
+
+#[tokio::test]
+async fn a_request_of_a_file_goes_as_it_is_in_its_dialect() {
+    let upstream = Upstream::start().await;
+    upstream.set(
+        Script::from(Reply { prompt_tokens: Some(7), ..Reply::default() })
+            .first(1, Reply { act: Act::ErrorAfter { chunks: 2 }, ..Reply::default() }),
+    );
+    let request = r#"{"model":"own", "stream":true,"max_tokens":200,"messages":[{"role":"user","content":"a"}]}"#;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), format!("\u{feff}{request}")).unwrap();
+    let summary =
+        bench(&upstream, &["-c", "1", "-n", "2", "--dialect", "anthropic", "--body", file.path().to_str().unwrap()])
+            .await;
+    assert_eq!((summary.model.as_str(), summary.ok), ("own", 1));
+    assert_eq!(summary.errors[0].reason, "the stream ended without message_stop");
+    assert!(upstream.calls().iter().all(|call| call.path == "/v1/messages" && call.body == request.as_bytes()));
+
+    let summary = bench(&upstream, &["-n", "1", "--dialect", "anthropic", "--stream", "--max-tokens", "200"]).await;
+    assert_eq!((summary.ok, summary.prompt_tokens, summary.completion_tokens), (1, 7, 200));
 }
 
 #[tokio::test]
