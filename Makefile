@@ -7,25 +7,27 @@ NODES ?= 1
 WORKLOAD ?= all
 NEMESIS ?= all
 PREVIOUS ?= HEAD~1
+# What is run for trying it out is quick to build; PROFILE=release is quick to run.
+TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas sim-replicas sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas sim-replicas sim-groups sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 dev: ## run one node on loopback that needs nothing else
-	$(CARGO) run --release -- dev
+	$(CARGO) run --profile $(TRY) -- dev
 
 gfr: ## build the gateway, stop the one that `make gfr` or `make dev` started, and start it anew behind the shell
-	$(CARGO) build --release -p tokligence-node
-	@sh config/dev/restart.sh
+	$(CARGO) build --profile $(TRY)
+	@BIN="$${BIN:-target/$(TRY)}" sh config/dev/restart.sh
 
 db-migrate: ## bring the database of ENV (dev) to this version's form
-	$(CARGO) run --release -- migrate --env $(or $(ENV),dev)
+	$(CARGO) run --profile $(TRY) -- migrate --env $(or $(ENV),dev)
 
 start: ## run a marketplace on loopback that needs nothing else
-	$(CARGO) run --release -p tokligence-marketplace -- dev
+	$(CARGO) run --profile $(TRY) -p tokligence-marketplace -- dev
 
 d-start: ## run a marketplace with its database in containers; prints where its admin's key is
 	@sh config/dev/marketplace.sh
@@ -33,8 +35,9 @@ d-start: ## run a marketplace with its database in containers; prints where its 
 check: ## ask the gateway and the marketplace of this machine whether they serve
 	@sh config/dev/check.sh
 
-cluster: build ## run three nodes of one cluster on loopback; says how to talk to them
-	@sh config/cluster/up.sh
+cluster: ## run three nodes of one cluster on loopback; says how to talk to them
+	$(CARGO) build --profile $(TRY)
+	@BIN="$${BIN:-target/$(TRY)}" sh config/cluster/up.sh
 
 build: ## build every binary, optimised
 	$(CARGO) build --workspace --release
@@ -128,6 +131,9 @@ replicas: ## three nodes in front of two real engines, llama.cpp with a tiny mod
 sim-replicas: ## simulated engines behind the ledger and behind four other routers, side by side on TRACES (5) traces
 	TRACES=$(or $(TRACES),5) $(CARGO) test --workspace --test replicas -- --test-threads 1
 
+sim-groups: ## where one leader ends, and what several groups would gain and cost
+	$(CARGO) test -p tokligence-ledger --test groups -- --test-threads 1 --nocapture
+
 sdk: ## the official OpenAI, Anthropic and Google Python SDKs against the gateway (skipped when pip cannot reach its registry)
 	@CARGO="$(CARGO)" sh tests/sdk/run.sh
 
@@ -175,16 +181,20 @@ deny: ## check bans, licences and sources; advisories when their database can be
 sim: ## simulate the cluster with SEEDS=n seeds (SEED=n: from that one on)
 	SEEDS=$(SEEDS) $(CARGO) test --release -p tokligence-ledger --lib sim -- --nocapture
 
-bench: ## measure beside a plain nginx proxy to the same upstream
+bench: ## measure beside a bare proxy and nginx, in front of the same upstream (BENCH_PROFILE=release: not as packages are built)
 	$(CARGO) bench -p tokligence-ledger --bench admission
 	$(CARGO) bench -p tokligence-ledger --bench quotas
 	$(CARGO) bench -p tokligence-store --bench keys
 	bash tests/bench/run.sh
+	bash tests/bench/leader.sh
 	bash tests/bench/scheduling.sh
 	bash tests/bench/translate.sh
 	bash tests/bench/quotas.sh
 	bash tests/bench/tokens.sh
 	bash tests/bench/recording.sh
+
+bench-rivals: ## measure beside LiteLLM and Portkey, which are installed from PyPI and npm
+	bash tests/bench/rivals.sh
 
 bench-company: ## a year of a million calls in reports and the console, and 100,000 people behind one key (ONLY=year or people: that one)
 	@ONLY="$(ONLY)" bash tests/bench/company.sh

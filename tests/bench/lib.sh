@@ -97,6 +97,9 @@ number() {
     fi
 }
 
+# median COLUMN FILE
+median() { awk -v column="$1" '{print $column}' "$2" | sort -g | awk '{all[NR] = $1} END {print all[int((NR + 1) / 2)]}'; }
+
 # ensure_nginx: finds nginx or installs it; says why when it cannot.
 ensure_nginx() {
     command -v nginx >/dev/null && return 0

@@ -19,34 +19,10 @@ DEATHS=${BENCH_DEATHS:-$deaths}
 KINDS=${BENCH_KINDS:-none day budget rpm tpm concurrency all owners}
 TOKENIZER=bytes
 
-# state ENDPOINT FIELD: a number of what a node says of the group.
-state() { curl -fsS "$1/api/v1/admin/cluster" -H "Authorization: Bearer $ADMIN" | grep -o "\"$2\": *[0-9]*" | head -n 1 | grep -o '[0-9]*$'; }
-
-# find_leader: sets LEADER and FOLLOWER, numbers of nodes.
-find_leader() {
-    local i
-    for ((i = 0; i < 200; i++)); do
-        LEADER=$(state "${AT[1]}" leader_id || true)
-        if [ -n "$LEADER" ]; then break; else sleep 0.05; fi
-    done
-    [ -n "$LEADER" ] || die "there is no leader: $(tail -n 5 "$DIR/n1.log")"
-    FOLLOWER=$((LEADER % 3 + 1))
-}
-
-# start_node NUMBER: has a node that was killed come back.
-start_node() {
-    NODE_PIDS=""
-    launch "n$1"
-    PID[$1]=${NODE_PIDS# }
-    AT[$1]=$(addresses "n$1")
-}
-
 printf '{"rules": [], "otherwise": {"output_tokens": 16}}\n' >"$DIR/script.json"
 start_upstream
-three_nodes
-declare -A AT PID KEYS
-read -r PID[1] PID[2] PID[3] <<<"$NODE_PIDS"
-for id in 1 2 3; do AT[$id]=$(addresses "n$id"); done
+start_group
+declare -A KEYS
 
 # The limits, as JSON; `all` is every one of them, `owners` all at the key, its user and its team.
 declare -A LIMITS=([none]='' [day]='"tokens_per_day":1000000000000' [budget]='"budget_nano_usd":1000000000000000'

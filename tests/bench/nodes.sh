@@ -69,3 +69,36 @@ cell() {
     [ "${ended:-0}" -gt 0 ] || die "no request was answered: $(cat "$OUT")"
     CPU=$(awk "BEGIN {print ($(cpu_of "$pids") - $before) / $ended}")
 }
+
+declare -A AT PID
+
+# start_group: three nodes; sets AT and PID of each by its number.
+start_group() {
+    local id
+    NODE_PIDS=""
+    three_nodes
+    read -r PID[1] PID[2] PID[3] <<<"$NODE_PIDS"
+    for id in 1 2 3; do AT[$id]=$(addresses "n$id"); done
+}
+
+# state ENDPOINT FIELD: a number of what a node says of the group.
+state() { curl -fsS "$1/api/v1/admin/cluster" -H "Authorization: Bearer $ADMIN" | grep -o "\"$2\": *[0-9]*" | head -n 1 | grep -o '[0-9]*$'; }
+
+# find_leader: sets LEADER and FOLLOWER, numbers of nodes.
+find_leader() {
+    local i
+    for ((i = 0; i < 200; i++)); do
+        LEADER=$(state "${AT[1]}" leader_id || true)
+        if [ -n "$LEADER" ]; then break; else sleep 0.05; fi
+    done
+    [ -n "$LEADER" ] || die "there is no leader: $(tail -n 5 "$DIR/n1.log")"
+    FOLLOWER=$((LEADER % 3 + 1))
+}
+
+# start_node NUMBER: has a node that was killed come back.
+start_node() {
+    NODE_PIDS=""
+    launch "n$1"
+    PID[$1]=${NODE_PIDS# }
+    AT[$1]=$(addresses "n$1")
+}

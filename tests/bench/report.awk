@@ -28,7 +28,7 @@ function added(cell, target) { return median(p50[cell SUBSEP target]) - median(p
 function verdict(name, value, aim, unit,    word) {
     word = value <= aim ? "met   " : "MISSED"
     if (value > aim) missed++
-    printf "  %s %-52s %8.3f %s (aim <= %g)\n", word, name, value, unit, aim
+    printf "  %s %-56s %8.3f %s (aim <= %g)\n", word, name, value, unit, aim
 }
 
 {
@@ -42,14 +42,14 @@ function verdict(name, value, aim, unit,    word) {
 END {
     has_nginx = ("1k-c64" SUBSEP "nginx") in seen
     ntargets = split("direct bare nginx gateway", targets, " ")
-    printf "\n%-10s %-8s %26s %26s %28s %10s %8s\n", "cell", "target", "p50 ms min/median/max", "p99 ms min/median/max", "CPU us/request min/med/max", "requests/s", "x bare"
+    printf "\n%-24s %-8s %26s %26s %28s %10s %8s\n", "cell", "target", "p50 ms min/median/max", "p99 ms min/median/max", "CPU us/request min/med/max", "requests/s", "x bare"
     out = ""
     for (c = 1; c <= ncells; c++) for (t = 1; t <= ntargets; t++) {
         key = order[c] SUBSEP targets[t]
         if (!(key in seen)) continue
         base = cpu[order[c] SUBSEP "bare"]
         has_cpu = targets[t] != "direct"
-        printf "%-10s %-8s %26s %26s %28s %10.0f %8s\n", order[c], targets[t], three(p50[key], 3), three(p99[key], 3), \
+        printf "%-24s %-8s %26s %26s %28s %10.0f %8s\n", order[c], targets[t], three(p50[key], 3), three(p99[key], 3), \
             has_cpu ? three(cpu[key], 1) : "-", median(rps[key]), has_cpu && base != "" ? ratio(median(cpu[key]), median(base)) : "-"
         out = out (out == "" ? "" : ",\n") sprintf("    {\"cell\": \"%s\", \"target\": \"%s\", \"p50_ms\": %s, \"p99_ms\": %s, \"cpu_us\": %s, \"mock_cpu_us\": %s, \"requests_per_sec\": %s}", \
             order[c], targets[t], js(p50[key]), js(p99[key]), has_cpu ? js(cpu[key]) : "null", js(mock[key]), js(rps[key]))
@@ -71,16 +71,19 @@ END {
     }
     printf "\nmemory: idle %.1f MB; %d queued 1 KB requests add %.1f MB over HTTP/2, and %.1f MB on connections of HTTP/1.1 of their own, which add %.1f MB\n\naims:\n", \
         idle_kb / 1024, queued, added2_kb / 1024, added1_kb / 1024, connected_kb / 1024
-    verdict("CPU per request times the bare proxy's, 1 KB, 64 at once", times_bare("1k-c64"), 2, "x ")
+    verdict("CPU per request times the bare proxy's, 1 KB, 64 at once", times_bare("1k-c64"), 1.6, "x ")
+    verdict("the same with 1,000 keys, each with a rate and a budget", times_bare("limited-keys"), 1.8, "x ")
     verdict("the same with 10,000 models and 100,000 keys", times_bare("many"), 2, "x ")
-    verdict("the same of streams of 50 pieces", times_bare("50-pieces"), 2, "x ")
-    verdict("the same of bodies of 100 KB", times_bare("100k-c64"), 1.5, "x ")
+    verdict("the same of " streams " streams at once, 100 pieces a second", times_bare("paced-streams"), 1.6, "x ")
+    for (c = 1; c <= ncells; c++) if (split(order[c], way, "[-:]") == 3)
+        verdict("the same of an agent's " way[1] ", " way[2] " to " way[3], times_bare(order[c]), way[2] == way[3] ? 1.4 : 3, "x ")
     verdict("added p50 times the bare proxy's, 1 KB, one at a time", added("1k-c1", "gateway") / added("1k-c1", "bare"), 2, "x ")
-    verdict("p99 times the bare proxy's, 1 KB, 64 at once", median(p99["1k-c64" SUBSEP "gateway"]) / median(p99["1k-c64" SUBSEP "bare"]), 1, "x ")
-    verdict("memory added by 10,000 queued 1 KB requests, HTTP/2", queued > 0 ? added2_kb / 1024 * 10000 / queued : 0, 100, "MB")
-    verdict("the same, a connection of HTTP/1.1 each", queued > 0 ? added1_kb / 1024 * 10000 / queued : 0, 100, "MB")
+    verdict("p99 times the bare proxy's, 1 KB, at half load", median(p99["half-load" SUBSEP "gateway"]) / median(p99["half-load" SUBSEP "bare"]), 1.2, "x ")
+    verdict("memory of a queued 1 KB request, HTTP/2", queued > 0 ? added2_kb / queued : 0, 5, "KB")
+    verdict("the same on a connection of HTTP/1.1 of its own", queued > 0 ? added1_kb / queued : 0, 3.5, "KB")
+    verdict(sprintf("memory of an open stream; the bare proxy's is %.0f KB", bare_streams_kb / streams), streams_kb / streams, 21, "KB")
     verdict("memory idle", idle_kb / 1024, 80, "MB")
-    printf "{\n  \"machine\": \"%s\",\n  \"rounds\": %d,\n  \"tokenizer\": \"%s\",\n  \"memory\": {\"idle_kb\": %d, \"queued\": %d, \"queued_http1_added_kb\": %d, \"connections_added_kb\": %d, \"queued_http2_added_kb\": %d},\n  \"aims_missed\": %d,\n  \"cells\": [\n%s\n  ]\n}\n", \
-        machine, rounds, tokenizer, idle_kb, queued, added1_kb, connected_kb, added2_kb, missed, out > json
+    printf "{\n  \"machine\": \"%s\",\n  \"rounds\": %d,\n  \"tokenizer\": \"%s\",\n  \"memory\": {\"idle_kb\": %d, \"queued\": %d, \"queued_http1_added_kb\": %d, \"connections_added_kb\": %d, \"queued_http2_added_kb\": %d, \"streams\": %d, \"streams_added_kb\": %d},\n  \"aims_missed\": %d,\n  \"cells\": [\n%s\n  ]\n}\n", \
+        machine, rounds, tokenizer, idle_kb, queued, added1_kb, connected_kb, added2_kb, streams, streams_kb, missed, out > json
     exit (strict && missed > 0)
 }

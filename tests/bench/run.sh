@@ -3,29 +3,35 @@
 # same mock, in one run: rounds of all targets in turn, so that what disturbs the machine disturbs them alike.
 #
 # BENCH_ROUNDS (5; 0 measures memory only), BENCH_REQUESTS (20000 a cell at concurrency 64; a fifth of it at 1), BENCH_QUEUED (10000),
-# BENCH_TOKENIZER (o200k_base), BENCH_PROFILE (dist), BENCH_BIN to measure the programs of a folder and build nothing,
+# BENCH_STREAMS (2000), BENCH_TOKENIZER (o200k_base), BENCH_PROFILE (dist), BENCH_BIN to measure the programs of a folder and build nothing,
 # BENCH_STRICT=1 to fail when an aim is missed.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+. "$HERE/memory.sh"
 
 ROUNDS=${BENCH_ROUNDS:-5}
 REQUESTS=${BENCH_REQUESTS:-20000}
 QUEUED=${BENCH_QUEUED:-10000}
+STREAMS=${BENCH_STREAMS:-2000}
 TOKENIZER=${BENCH_TOKENIZER:-o200k_base}
 NGINX_PID=""
 # Usage rows go to the database every half second, and are a part of what a request costs.
 SHIPPED=0.7
+# The dialects of client and model.
+WAYS="openai:openai anthropic:anthropic openai:anthropic anthropic:openai"
+# Streams that ask for so many tokens get 100 pieces a second, and never end.
+PACED=200 ENDLESS=201
 
-# measure ROUND CELL TARGET ADDRESS PID CONCURRENCY PROMPT_BYTES REQUESTS [ARGS..]: one cell, appended to the rows.
+# measure ROUND CELL TARGET ADDRESS PID REQUESTS ARGS..: one cell, appended to the rows.
 measure() {
-    local round=$1 cell=$2 target=$3 address=$4 pid=$5 concurrency=$6 bytes=$7 requests=$8
+    local round=$1 cell=$2 target=$3 address=$4 pid=$5 requests=$6
     local out=$DIR/$cell-$target-$round.json before=0 after=0 mock_before mock_after ok
-    shift 8
-    load "$address" "$DIR/warm.json" --model bench -c "$concurrency" -n $((concurrency * 4 + 50)) --prompt-bytes "$bytes" "$@"
+    shift 6
+    load "$address" "$DIR/warm.json" -n 300 "$@"
     [ "$target" != gateway ] || sleep "$SHIPPED"
     [ -z "$pid" ] || before=$(cpu_us "$pid")
     mock_before=$(cpu_us "$UPSTREAM_PID")
-    load "$address" "$out" --model bench -c "$concurrency" -n "$requests" --prompt-bytes "$bytes" "$@"
+    load "$address" "$out" -n "$requests" "$@"
     [ "$target" != gateway ] || sleep "$SHIPPED"
     [ -z "$pid" ] || after=$(cpu_us "$pid")
     mock_after=$(cpu_us "$UPSTREAM_PID")
@@ -37,31 +43,65 @@ measure() {
         "$(awk "BEGIN {print ($mock_after - $mock_before) / $requests}")" >>"$DIR/rows"
 }
 
-# round N: every cell against every target, the order of the targets turning with the round.
+# beside_bare ROUND CELL ADDRESS PID REQUESTS ARGS..: a cell of a gateway and of the bare proxy alone.
+beside_bare() {
+    local round=$1 cell=$2 address=$3 pid=$4
+    shift 4
+    measure "$round" "$cell" bare "$BARE" "$BARE_PID" "$@"
+    measure "$round" "$cell" gateway "$address" "$pid" "$@"
+}
+
+# round N: every cell against its targets, the order of the targets turning with the round.
 round() {
-    local cell name concurrency bytes requests args targets target
+    local cell name concurrency bytes requests args targets target small="--model bench --prompt-bytes 900" half kb way
     case $(($1 % 4)) in
         0) targets="direct nginx gateway bare" ;;
         1) targets="nginx gateway bare direct" ;;
         2) targets="gateway bare direct nginx" ;;
         *) targets="bare direct nginx gateway" ;;
     esac
-    for cell in "1k-c1 1 900 $((REQUESTS / 5))" "1k-c64 64 900 $REQUESTS" \
-        "16k-c1 1 16384 $((REQUESTS / 5))" "16k-c64 64 16384 $((REQUESTS / 2))" "100k-c64 64 102400 $((REQUESTS / 10))" \
+    for cell in "1k-c1 1 900 $((REQUESTS / 5))" "1k-c64 64 900 $REQUESTS" "16k-c64 64 16384 $((REQUESTS / 2))" \
         "50-pieces 64 900 $((REQUESTS / 5)) --stream --max-tokens 50"; do
         read -r name concurrency bytes requests args <<<"$cell"
+        args="--model bench -c $concurrency --prompt-bytes $bytes $args"
         for target in $targets; do
             case $target in
-                direct) measure "$1" "$name" direct "$UPSTREAM" "" "$concurrency" "$bytes" "$requests" $args ;;
-                bare) measure "$1" "$name" bare "$BARE" "$BARE_PID" "$concurrency" "$bytes" "$requests" $args ;;
-                nginx) [ -z "$NGINX_PID" ] \
-                    || measure "$1" "$name" nginx "$NGINX" "$NGINX_PID" "$concurrency" "$bytes" "$requests" $args ;;
-                gateway) measure "$1" "$name" gateway "$GATEWAY" "$GATEWAY_PID" "$concurrency" "$bytes" "$requests" $args ;;
+                direct) measure "$1" "$name" direct "$UPSTREAM" "" "$requests" $args ;;
+                bare) measure "$1" "$name" bare "$BARE" "$BARE_PID" "$requests" $args ;;
+                nginx) [ -z "$NGINX_PID" ] || measure "$1" "$name" nginx "$NGINX" "$NGINX_PID" "$requests" $args ;;
+                gateway) measure "$1" "$name" gateway "$GATEWAY" "$GATEWAY_PID" "$requests" $args ;;
             esac
         done
     done
-    measure "$1" many bare "$BARE" "$BARE_PID" 64 900 "$REQUESTS"
-    measure "$1" many gateway "$MANY" "$MANY_PID" 64 900 "$REQUESTS" --api-keys "$DIR/busy.keys"
+    for kb in 100 400; do
+        for way in $WAYS; do
+            beside_bare "$1" "${kb}k-$way" "$GATEWAY" "$GATEWAY_PID" $((REQUESTS * 20 / kb)) -c 32 --dialect "${way%:*}" \
+                --body "$DIR/${kb}k-$way.body"
+        done
+    done
+    beside_bare "$1" many "$MANY" "$MANY_PID" "$REQUESTS" $small -c 64 --api-keys "$DIR/busy.keys"
+    beside_bare "$1" limited-keys "$LIMITED" "$LIMITED_PID" "$REQUESTS" $small -c 64 --api-keys "$DIR/limited.keys"
+    half=$(awk "BEGIN {printf \"%d\", $(number "$DIR/1k-c64-gateway-$1.json" requests_per_sec) / 2}")
+    beside_bare "$1" half-load "$GATEWAY" "$GATEWAY_PID" $((2 * half)) $small --rate "$half"
+    beside_bare "$1" paced-streams "$GATEWAY" "$GATEWAY_PID" "$STREAMS" $small -c "$STREAMS" --stream --max-tokens "$PACED"
+}
+
+# Prompts of agents, from each dialect to each.
+write_prompts() {
+    local kb way
+    local -A model=([openai]=bench [anthropic]=claude-sonnet-4-5)
+    for kb in 100 400; do
+        for way in $WAYS; do python3 "$HERE/agent.py" "${way%:*}" "${model[${way#*:}]}" "${kb}000" >"$DIR/${kb}k-$way.body"; done
+    done
+}
+
+# A gateway with a thousand keys, each with a rate and a budget. Sets LIMITED and LIMITED_PID.
+start_limited() {
+    printf '[prices."bench"]\ninput_nano_usd_per_1k = 100\noutput_nano_usd_per_1k = 400\n' >"$DIR/limited.more"
+    start_gateway limited
+    LIMITED=$GATEWAY LIMITED_PID=$GATEWAY_PID
+    python3 "$HERE/keys.py" "$DIR/limited/identity.db" 1000 "$DIR/limited.keys" 0 100000000 1000000000000000
+    load "$LIMITED" "$DIR/warm.json" --model bench -c 64 -n 10000 --prompt-bytes 900 --api-keys "$DIR/limited.keys"
 }
 
 # A gateway with 10,000 models and 100,000 keys, of which a thousand are busy. Sets MANY and MANY_PID.
@@ -74,54 +114,11 @@ start_many() {
     load "$MANY" "$DIR/warm.json" --model bench -c 64 -n 10000 --prompt-bytes 900 --api-keys "$DIR/busy.keys"
 }
 
-queue_depth() {
-    curl -fsS "http://$GATEWAY/metrics" | awk '/^tokligence_scheduling_queue_depth/ {sum += $NF} END {print sum + 0}'
-}
-queue_is_full() { [ "$(queue_depth)" -ge "$QUEUED" ]; }
-
-# A fresh gateway, idle and with requests queued behind one that is never answered, on connections of HTTP/2.
-# Sets IDLE_KB and FULL2_KB.
-memory_http2() {
-    local loader
-    start_gateway memory-http2
-    load "$GATEWAY" "$DIR/warm.json" --model bench -c 1 -n 100 --prompt-bytes 900
-    IDLE_KB=$(rss_kb "$GATEWAY_PID")
-    bench "$GATEWAY" --model queued -c $((QUEUED + 1)) -n $((QUEUED + 1)) --prompt-bytes 900 --http2 >"$DIR/queued.log" 2>&1 &
-    loader=$!
-    PIDS="$PIDS $loader"
-    wait_for "the load that fills the queue" "$loader" queue_is_full
-    FULL2_KB=$(($(rss_kb "$GATEWAY_PID") - IDLE_KB))
-    stop "$GATEWAY_PID"
-    stop "$loader"
-}
-
-# The same with a connection of HTTP/1.1 for each request. As those of a client's pool they have carried a request before,
-# so that what connections cost is told apart from what waits on them. Sets CONNECTED_KB and FULL1_KB.
-memory_http1() {
-    local idle body request fd fds=() i
-    start_gateway memory-http1
-    load "$GATEWAY" "$DIR/warm.json" --model bench -c 1 -n 100 --prompt-bytes 900
-    idle=$(rss_kb "$GATEWAY_PID")
-    for ((i = 0; i <= QUEUED; i++)); do
-        exec {fd}<>"/dev/tcp/${GATEWAY%:*}/${GATEWAY##*:}"
-        printf 'GET /health/live HTTP/1.1\r\nhost: bench\r\n\r\n' >&"$fd"
-        read -r -u "$fd" _
-        fds+=("$fd")
-    done
-    CONNECTED_KB=$(($(rss_kb "$GATEWAY_PID") - idle))
-    body=$(printf '{"model":"queued","max_tokens":16,"messages":[{"role":"user","content":"%0900d"}]}' 0)
-    request=$(printf 'POST /v1/chat/completions HTTP/1.1\r\nhost: bench\r\nauthorization: Bearer %s\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s' \
-        "$KEY" ${#body} "$body")
-    for fd in "${fds[@]}"; do printf '%s' "$request" >&"$fd"; done
-    wait_for "the queue" "$GATEWAY_PID" queue_is_full
-    FULL1_KB=$(($(rss_kb "$GATEWAY_PID") - idle - CONNECTED_KB))
-    for fd in "${fds[@]}"; do exec {fd}>&-; done
-    stop "$GATEWAY_PID"
-}
-
-# The mock answers `queued` never and everything else at once, with as many tokens as are asked for: 16, or 50 in a stream.
-cat >"$DIR/script.json" <<'JSON'
-{"rules": [{"model": "queued", "reply": {"act": "hang"}}]}
+# The mock answers `queued` never, and everything else with as many tokens as are asked for: at once, but for streams of two lengths.
+cat >"$DIR/script.json" <<JSON
+{"rules": [{"model": "queued", "reply": {"act": "hang"}},
+    {"model": "bench", "body_contains": "\\"max_tokens\\":$PACED,", "reply": {"chunk_delay_ms": 10}},
+    {"model": "bench", "body_contains": "\\"max_tokens\\":$ENDLESS,", "reply": {"act": {"hang_after": {"chunks": 3}}}}]}
 JSON
 
 start_upstream
@@ -132,13 +129,21 @@ if [ "$QUEUED" -ge "$most" ]; then
     say "bench: only $most open files allowed, so only $most requests are queued (ulimit -n)"
     QUEUED=$most
 fi
+memory_of_streams "$BARE" "$BARE_PID"
+BARE_STREAMS_KB=$STREAMS_KB
+start_gateway memory-streams
+memory_of_streams "$GATEWAY" "$GATEWAY_PID"
+stop "$GATEWAY_PID"
 memory_http2
 memory_http1
 say "bench: idle $IDLE_KB KB; $QUEUED queued requests add $FULL2_KB KB over HTTP/2," \
-    "and $FULL1_KB KB on connections of HTTP/1.1 of their own, which add $CONNECTED_KB KB"
+    "and $FULL1_KB KB on connections of HTTP/1.1 of their own, which add $CONNECTED_KB KB;" \
+    "$STREAMS open streams add $STREAMS_KB KB, and $BARE_STREAMS_KB KB to the bare proxy"
 if [ "$ROUNDS" -eq 0 ]; then exit; fi
 command -v python3 >/dev/null || die "needs python3, which fills a database with keys"
+write_prompts
 start_many
+start_limited
 start_gateway speed
 for ((n = 1; n <= ROUNDS; n++)); do
     say "bench: round $n of $ROUNDS"
@@ -150,6 +155,7 @@ RESULT=bench-results/bench-$(date -u +%Y%m%dT%H%M%SZ).json
 MACHINE="$(nproc) cores, Linux $(uname -r)"
 status=0
 awk -f "$HERE/report.awk" -v json="$RESULT" -v machine="$MACHINE" -v rounds="$ROUNDS" -v tokenizer="$TOKENIZER" \
+    -v streams="$STREAMS" -v streams_kb="$STREAMS_KB" -v bare_streams_kb="$BARE_STREAMS_KB" \
     -v idle_kb="$IDLE_KB" -v connected_kb="$CONNECTED_KB" -v added1_kb="$FULL1_KB" -v added2_kb="$FULL2_KB" -v queued="$QUEUED" -v strict="${BENCH_STRICT:-0}" "$DIR/rows" || status=$?
 [ -s "$RESULT" ] || die "the report could not be written"
 printf '\n%s, %s rounds, tokenizer %s; written to %s\n' "$MACHINE" "$ROUNDS" "$TOKENIZER" "$RESULT"

@@ -33,6 +33,14 @@ for model in bench-anthropic bench-gemini bench-responses; do
     load "$ADDRESS" "$DIR/out.json" --model "$model" -c 16 -n 1000 --prompt-bytes 900
     load "$ADDRESS" "$DIR/out.json" --model "$model" -c 16 -n 1000 --prompt-bytes 900 --stream
 done
+if command -v python3 >/dev/null; then
+    for dialect in openai anthropic; do
+        for model in bench claude-sonnet-4-5; do
+            python3 "$HERE/agent.py" "$dialect" "$model" 100000 >"$DIR/agent.body"
+            load "$ADDRESS" "$DIR/out.json" -c 16 -n 300 --dialect "$dialect" --body "$DIR/agent.body"
+        done
+    done
+fi
 say "profile: clients of other dialects"
 for stream in false true; do
     ask /v1/messages '{"model":"bench","max_tokens":50,"stream":'$stream',"messages":[{"role":"user","content":"How far is the Moon?"}]}'
