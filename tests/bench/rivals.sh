@@ -20,7 +20,7 @@ TARGETS=""
 # add NAME ADDRESS PID KEY
 add() { TARGETS="$TARGETS $1" AT[$1]=$2 PID[$1]=$3 SECRET[$1]=$4; }
 
-# With a worker for each core, one key, and limits of the model. Keys of its own, with rates and budgets, need a database.
+# With one process, as it starts by default, one key, and limits of the model. Keys of its own, with rates and budgets, need a database.
 start_litellm() {
     local venv=$RIVALS/litellm port secret=sk-$ADMIN
     say "bench: LiteLLM $LITELLM"
@@ -36,7 +36,7 @@ YAML
     # It is to fetch nothing at its start.
     env LITELLM_LOCAL_{MODEL_COST_MAP,ANTHROPIC_BETA_HEADERS,AUTOROUTER_PRESETS,BLOG_POSTS,POLICY_TEMPLATES}=True \
         LITELLM_MODE=PRODUCTION LITELLM_LOG=ERROR "$venv/bin/litellm" --config "$DIR/litellm.yaml" \
-        --host 127.0.0.1 --port "$port" --num_workers "$(nproc)" >"$DIR/litellm.log" 2>&1 &
+        --host 127.0.0.1 --port "$port" >"$DIR/litellm.log" 2>&1 &
     PIDS="$PIDS $!"
     add LiteLLM "127.0.0.1:$port" $! "$secret"
     curl -fsS -o /dev/null --retry 90 --retry-delay 1 --retry-all-errors "http://127.0.0.1:$port/health/liveliness" 2>/dev/null \
@@ -66,7 +66,7 @@ measure() {
     sleep 0.7
     ok=$(number "$DIR/out.json" ok)
     for pid in $(descendants "${PID[$target]}"); do memory=$((memory + $(rss_kb "$pid"))); done
-    echo "$((($(cpu_us "${PID[$target]}") - before) / (ok > 0 ? ok : 1))) $(number "$DIR/out.json" latency p50_ms)" \
+    echo "$((($(cpu_us "${PID[$target]}") - before) / (ok > 0 ? ok : 1) * (ok > 0))) $(number "$DIR/out.json" latency p50_ms)" \
         "$(number "$DIR/out.json" latency p99_ms) $(number "$DIR/out.json" ok_per_sec) $((memory / 1024))" \
         "$(($(number "$DIR/out.json" requests) - ok))" >>"$DIR/$cell-$target"
 }
