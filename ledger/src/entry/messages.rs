@@ -24,6 +24,13 @@ pub struct Request {
     pub replica: Option<Arc<ReplicaNeed>>,
 }
 
+impl Request {
+    /// Whether it takes only what others leave: see [`Priority::GAPS`].
+    pub(crate) fn fills_gaps(&self) -> bool {
+        self.priority == Priority::GAPS
+    }
+}
+
 /// A request that waits for the leader's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedRequest {

@@ -147,23 +147,28 @@ impl Holding {
 
     /// Spends out of the slice.
     pub(super) fn spend(&mut self, cost: Amounts, slot: u64) {
+        self.spend_as(cost, cost, slot);
+    }
+
+    /// The same, where only so much of it calls for a slice.
+    fn spend_as(&mut self, cost: Amounts, demanded: Amounts, slot: u64) {
         if cost == Amounts::default() {
             return;
         }
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.spent += units);
         self.in_use += cost.permits;
-        self.demand.spend(cost, self.in_use);
+        self.demand.spend(demanded, self.in_use);
         if cost.rates() != [0; 4] {
             self.slot(slot).open += 1;
         }
         self.unacked.touch();
     }
 
-    /// Adds the units of a granted request to the counters and spends them.
-    pub(super) fn absorb(&mut self, cost: Amounts, slot: u64) {
+    /// Adds the units of a granted request to the counters and spends them. No slice is kept for requests that fill gaps.
+    pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, fills_gaps: bool) {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
-        self.spend(cost, slot);
+        self.spend_as(cost, if fills_gaps { Amounts::default() } else { cost }, slot);
     }
 
     /// Books what a reservation of `slot` did not use.
@@ -205,10 +210,10 @@ impl Holding {
     }
 
     /// Frees a permit: to the slice, or back to the ledger at once when others wait. One from before this lease always
-    /// goes back: the ledger may have taken its request for ended, and have given the permit to others.
-    pub(super) fn free_permit(&mut self, is_of_lease: bool) -> bool {
+    /// goes back: the ledger may have taken its request for ended, and have given the permit to others. So does one that filled a gap.
+    pub(super) fn free_permit(&mut self, may_stay: bool) -> bool {
         self.in_use = self.in_use.saturating_sub(1);
-        if !is_of_lease {
+        if !may_stay {
             self.permits.returned += 1;
             self.unacked.touch();
             return self.contended;
@@ -244,7 +249,7 @@ impl Holding {
     /// The slice is too small for one more request, beside those that wait: a larger one is requested.
     pub(super) fn note_miss(&mut self, cost: Amounts) {
         let lacked = cost.with(self.free(), u64::saturating_sub);
-        let together = self.queue.len() + 1;
+        let together = self.queue.before_gaps() + 1;
         self.demand.miss(cost.map(|units| units.saturating_mul(together)), lacked, self.most());
     }
 

@@ -2,6 +2,7 @@
 //! the next one ends, so the wait is estimated from how long those before it took.
 
 use super::WaitId;
+use crate::model::Priority;
 use crate::time::Boot;
 use std::collections::BTreeMap;
 
@@ -34,8 +35,9 @@ impl LocalQueue {
         self.waits.is_empty()
     }
 
-    pub(super) fn len(&self) -> u64 {
-        self.waits.len() as u64
+    /// How many wait that do not fill gaps.
+    pub(super) fn before_gaps(&self) -> u64 {
+        self.ahead(Priority::GAPS.0 - 1)
     }
 
     /// Those who wait, in the order in which they came.

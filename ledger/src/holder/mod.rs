@@ -62,6 +62,7 @@ pub struct Ticket {
     source: TicketSource,
     send_by: Boot,
     replica: Option<ReplicaId>,
+    fills_gaps: bool,
 }
 
 /// What is left of a caller's quotas beside an admitted request, as far as its node knows.
@@ -328,10 +329,12 @@ impl LeaseHolder {
         // without limits needs the lease, too: without one, the node may not know which keys were revoked.
         let cost = holding.cost(request.spend);
         let leased = self.up && (!self.rules.holder_checks_expiry || now < self.lease_until);
-        let is_green = leased && !holding.contended && holding.covers(cost) && request.replica.is_none();
+        // Only the leader knows which replica has room, and where the gaps are.
+        let is_for_slices = request.replica.is_none() && !request.fills_gaps();
+        let is_green = leased && !holding.contended && holding.covers(cost) && is_for_slices;
 
         // The same holds for the limits of its caller, if it has any.
-        let is_lendable = request.replica.is_none() && self.caller_slices.may_hold(&request.tenants);
+        let is_lendable = is_for_slices && self.caller_slices.may_hold(&request.tenants);
         let caller_slice = if !holding.contended && is_lendable && !request.tenants.is_empty() {
             // Slices count for whole days.
             let days = Windows { quarter: 0, ..self.ledger_windows };
@@ -365,11 +368,12 @@ impl LeaseHolder {
                 source: TicketSource::Lease,
                 send_by: self.send_by(now),
                 replica: None,
+                fills_gaps: false,
             });
         }
 
         // The node's own share needs no leader, but those who wait here come first.
-        if holding.queue.is_empty()
+        if holding.queue.before_gaps() == 0
             && let Some(ticket) = self.admit_from_share(now, request)
         {
             return Decision::Go(ticket);
@@ -501,7 +505,7 @@ impl LeaseHolder {
             if permits > 0 && used.is_some() {
                 holding.note_end(took_us);
             }
-            if permits > 0 && holding.free_permit(is_of_lease) {
+            if permits > 0 && holding.free_permit(is_of_lease && !ticket.fills_gaps) {
                 self.urgent = true;
             }
         }
@@ -542,7 +546,8 @@ impl LeaseHolder {
         }
         let slot = hold.slot;
         let holding = self.pools.get_mut(waiting.request.pool)?;
-        holding.absorb(hold.amounts, slot);
+        let fills_gaps = waiting.request.fills_gaps();
+        holding.absorb(hold.amounts, slot, fills_gaps);
         // Where others wait, the leader is to know at once that the units are in use; else the next message is soon enough.
         self.urgent |= holding.contended;
         let spent = holding.tokens_spent();
@@ -563,6 +568,7 @@ impl LeaseHolder {
             since: now,
             seq: is_held.then_some(waiting.seq),
             replica: hold.replica,
+            fills_gaps,
             worst: waiting.request.spend,
             left: self.caller_slices.learn_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,

@@ -263,6 +263,7 @@ impl LeaseHolder {
             source,
             send_by: Boot(now.0 + SEND_WITHIN_US),
             replica: None,
+            fills_gaps: request.fills_gaps(),
         };
         if is_open {
             self.own_shares.without_limits += 1;

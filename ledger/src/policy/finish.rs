@@ -186,7 +186,8 @@ impl Policy {
 
     /// Pools of which nodes admit nothing by themselves: others wait for them, or their provider is left alone.
     fn contended(&self, state: &State) -> BTreeSet<PoolId> {
-        self.queues.iter().map(|(pool, _)| pool).chain(state.pools.resting()).collect()
+        let waited_for = self.queues.iter().map(|(pool, _)| pool).filter(|&pool| self.is_waited_for(state, pool));
+        waited_for.chain(state.pools.resting()).collect()
     }
 
     fn reply(&self, state: &State, who: LeaseId, pending: PendingReply) -> Reply {
@@ -224,7 +225,7 @@ impl Policy {
         }
         let levels = pool.buckets().map(|bucket| bucket.map_or(0, |bucket| bucket.level_at(now)));
         let rest_us = pool.rests_until(now, state.rules).map_or(0, |opens| opens.0.saturating_sub(now.0));
-        let contended = queue.is_some() || pool.is_resting() || state.is_leaving(who.node);
+        let contended = self.is_waited_for(state, id) || pool.is_resting() || state.is_leaving(who.node);
         Some(PoolReply { pool: id, granted, contended, backlog: Backlog { waiting, levels, rest_us } })
     }
 }

@@ -1,6 +1,6 @@
 //! Slices for nodes to admit from in memory, and the forecast of what a round may give out.
 
-use super::{Plan, Policy};
+use super::{Plan, Policy, gaps};
 use crate::entry::{Amounts, Contact, LeaseId, LeaseRequest, Op, Request};
 use crate::model::{ByRate, NodeId, PoolId, PoolTerms, Spend};
 use crate::rules::Rules;
@@ -20,6 +20,8 @@ struct PoolForecast {
     level: Amounts,
     outstanding: Amounts,
     burst: Amounts,
+    /// What nodes held before the round.
+    in_slices: ByRate<u64>,
     terms: PoolTerms,
     usable: bool,
     /// Its provider is left alone; or one request may go, before all others.
@@ -51,6 +53,7 @@ impl PoolForecast {
             level: Amounts::new(buckets.map(|bucket| bucket.map_or(u64::MAX, level)), pool.permits_free()),
             outstanding: Amounts::new(outstanding, pool.permits_out()),
             burst: Amounts::new(bursts, pool.common.concurrent.unwrap_or(0)),
+            in_slices: gaps::in_slices(pool),
             terms: pool.terms(rules),
             usable: pool.frozen.is_none(),
             rest: match (pool.rests_until(stamp, rules), pool.is_resting()) {
@@ -127,13 +130,13 @@ impl<'a> Forecast<'a> {
 
     /// Whether a request fills gaps, and would leave too little for whoever comes next.
     pub(super) fn holds_back(&mut self, request: &Request) -> bool {
-        super::gaps::fills(request) && !self.leaves_room(request.pool, request.spend)
+        request.fills_gaps() && !self.leaves_room(request.pool, request.spend)
     }
 
     /// Whether a request that fills gaps leaves others their part of each burst.
     fn leaves_room(&mut self, id: PoolId, spend: Spend) -> bool {
         self.pool(id).is_some_and(|pool| {
-            let wanted = super::gaps::levels(&pool.terms, spend);
+            let wanted = gaps::levels(&pool.terms, spend, pool.in_slices);
             pool.level.rates().into_iter().zip(wanted).all(|(level, wanted)| level >= wanted)
         })
     }
@@ -169,7 +172,13 @@ impl<'a> Forecast<'a> {
 }
 
 impl Policy {
-    /// Leases slices of pools at which nobody waits.
+    /// Whether somebody waits for a pool who needs what nodes would hold of it.
+    pub(super) fn is_waited_for(&self, state: &State, id: PoolId) -> bool {
+        let head = self.queues.get(id).and_then(|queue| queue.head(&self.config));
+        head.is_some_and(|head| state.pools.get(&id).is_none_or(|pool| !gaps::leaves_slices(pool, &head.request)))
+    }
+
+    /// Leases slices of pools that nobody waits for.
     pub(super) fn grant(
         &self,
         plan: &mut Plan,
@@ -177,7 +186,7 @@ impl Policy {
         lease_requests: Vec<(LeaseId, LeaseRequest)>,
     ) {
         for (who, request) in lease_requests {
-            if self.queues.get(request.pool).is_some() {
+            if self.is_waited_for(forecast.state, request.pool) {
                 continue;
             }
             let amounts = forecast.slice(request.pool, request.amounts);

@@ -32,3 +32,41 @@ fn they_use_the_whole_rate_and_leave_half_of_the_burst() {
     labelled.ask(0, 'p', &request_of(9, 200, None, &[]));
     assert_eq!(labelled.count('p'), 1, "it has not waited");
 }
+
+/// Lines wait all the time at two of three nodes; people ask at each in turn, 40 times a second. Gives how many of these needed the leader in
+/// the last ten seconds, and how many requests went in them.
+fn beside_lines(limits: PoolLimits, line_tokens: u64) -> (usize, usize) {
+    let mut labelled = LabelledRig::new(3, limits, STRICT);
+    let (mut lines, mut missed, mut before) = (0, 0, 0);
+    for step in 0..600 {
+        while lines < labelled.count('g') + 16 {
+            labelled.ask_at_once(lines % 2, 'g', &request_of(Priority::GAPS.0, line_tokens, None, &[]));
+            lines += 1;
+        }
+        let served = labelled.count('p');
+        labelled.ask_at_once(step % 3, 'p', &request_of(9, 10, None, &[]));
+        missed += usize::from(step >= 200 && labelled.count('p') == served);
+        before = if step == 200 { labelled.served.len() } else { before };
+        labelled.run(SECOND / 40);
+        labelled.end_all();
+    }
+    assert_eq!(labelled.count('p'), 600);
+    (missed, labelled.served.len() - before)
+}
+
+#[test]
+fn others_go_from_their_slices_meanwhile_and_the_whole_rate_is_used() {
+    let tokens = Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 3_000 });
+    for concurrent in [None, Some(40)] {
+        let (missed, served) = beside_lines(PoolLimits { tokens, concurrent, ..PoolLimits::default() }, 10);
+        assert!(missed <= 4 && (980..=1_020).contains(&served), "{concurrent:?}: {missed}, {served}");
+    }
+}
+
+#[test]
+fn slices_come_back_for_one_that_does_not_fit_beside_them() {
+    let tokens = Some(BucketLimit { rate: Rate::per_sec(2_400), burst: 3_000 });
+    let (_, served) = beside_lines(PoolLimits { tokens, ..PoolLimits::default() }, 2_000);
+    // 400 tokens a second are those of people.
+    assert!((408..=411).contains(&served), "{served}");
+}
