@@ -16,6 +16,7 @@ mod openai;
 mod pieces;
 mod results;
 mod routes;
+mod sent;
 mod service;
 mod shared;
 mod supervisor;

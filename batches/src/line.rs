@@ -96,6 +96,9 @@ async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
             let response = outcome.unwrap_or_else(|error| api::batches::finish(&work.shared.app, &context, Err(error)));
             return result(slot, &context, response).await;
         }
+        if std::mem::take(&mut slot.state().is_noted) {
+            work.notes.after_call(slot.line.number);
+        }
         slot.enter(Stage::Asking);
         leaderless = leaderless.or_else(|| Some(Instant::now())).filter(|_| next == Next::NoLeader);
         match next {
@@ -236,12 +239,11 @@ impl Line {
         if work.closing.is_cancelled() || !work.state().is_confirmed() || !slot.enter(Stage::Running) {
             return false;
         }
-        if slot.line.was_lost && !slot.state().is_noted {
-            let noted = work.shared.store.note_sent(work.batch.id, work.number, slot.line.number).await;
-            slot.state().is_noted = noted.unwrap_or(false);
-            return slot.state().is_noted;
-        }
-        true
+        // Where the database takes longer than an admission lasts, the line is admitted again, and goes at once then.
+        let is_noted = slot.state().is_noted;
+        let is_noted = is_noted || work.notes.before_call(slot.line.number).await;
+        slot.state().is_noted = is_noted;
+        is_noted
     }
 }
 

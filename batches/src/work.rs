@@ -1,6 +1,7 @@
 //! What one node has of one batch: the lines that it has taken, where each stands, and what the database is yet to be told.
 
 use crate::content::Reader;
+use crate::sent::Notes;
 use crate::shared::{Shared, database_fails};
 use engine::App;
 use engine::error::Error;
@@ -60,6 +61,7 @@ pub(crate) struct Work {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
+    pub(crate) notes: Notes,
     /// The worker ends; and no further line is called for, which follows from that, too.
     pub(crate) leaving: CancellationToken,
     pub(crate) closing: CancellationToken,
@@ -104,7 +106,7 @@ impl State {
 }
 
 impl Work {
-    pub(crate) fn new(shared: Arc<Shared>, batch: Batch, leaving: CancellationToken) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, batch: Batch, notes: Notes, leaving: CancellationToken) -> Self {
         let kept = batch.terms.headers.iter().filter_map(|(name, value)| {
             Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value.as_bytes()).ok()?))
         });
@@ -123,6 +125,7 @@ impl Work {
             shared,
             batch,
             headers,
+            notes,
             leaving,
         }
     }
@@ -191,7 +194,7 @@ pub(crate) struct SlotState {
     stage: Stage,
     /// The batch at a provider that has it.
     pub(crate) remote: Option<String>,
-    /// The database knows that it is sent for the last time.
+    /// The database knows that it is sent.
     pub(crate) is_noted: bool,
     pub(crate) probe: Option<OwnedMutexGuard<()>>,
     /// What its calls were booked with.

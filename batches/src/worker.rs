@@ -2,6 +2,7 @@
 //! database several times a second: results go there, and further lines come.
 
 use crate::forecast::Limits;
+use crate::sent::{self, Notes};
 use crate::service::{self, Service};
 use crate::shared::{Shared, now};
 use crate::work::{Slot, Stage, State, Work};
@@ -25,8 +26,9 @@ const LATEST: Duration = Duration::from_millis(700);
 
 /// Works until the batch has ended, the node stops, or the others have taken it for dead.
 pub(crate) async fn run(shared: Arc<Shared>, batch: Batch, leaving: CancellationToken) {
-    let work = Arc::new(Work::new(shared, batch, leaving));
-    let beside = async { tokio::join!(start_lines(&work), tender::run(&work)) };
+    let (notes, noted) = tokio::sync::mpsc::unbounded_channel();
+    let work = Arc::new(Work::new(shared, batch, Notes(notes), leaving));
+    let beside = async { tokio::join!(start_lines(&work), sent::write(&work, noted), tender::run(&work)) };
     tokio::join!(take_turns(&work), work.leaving.run_until_cancelled(beside));
 }
 

@@ -11,8 +11,9 @@ use std::sync::LazyLock;
 const INSERTED: usize = 500;
 const WRITTEN: usize = 16;
 
-/// Lines that one statement names.
+/// Lines that one statement names; and one that stands between their admission and their calls.
 const NAMED: usize = 512;
+const NOTED: usize = 8;
 
 /// Lines and bytes of results that are read at a time.
 const READ_MAX: u64 = 1_000;
@@ -41,8 +42,6 @@ pub struct Line {
     pub start: u64,
     /// Its length.
     pub bytes: u64,
-    /// A node died that had it: its next call is its last one.
-    pub was_lost: bool,
     /// The batch at a provider that has it; empty where it came back from there without an answer.
     pub remote: Option<String>,
 }
@@ -112,7 +111,7 @@ pub enum Written {
     Answer(Vec<u8>),
     /// An error.
     Error(Vec<u8>),
-    /// Two nodes died with it.
+    /// Two nodes died with a call for it.
     Lost,
     /// It did not run.
     Nothing,
@@ -161,13 +160,22 @@ impl BatchStore {
         })
     }
 
-    /// Notes that a line which was lost before is called for; false where it is not this worker's any more.
-    pub fn note_sent(&self, id: Id, worker: u64, line: u64) -> Asked<'_, bool> {
-        let update = sql(
-            "UPDATE batch_lines SET is_sent = 1 WHERE batch_id = $1 AND line = $2 AND worker = $3 AND state + 0 = 1",
-        );
-        let touched = self.run(update.bind(id).bind(line).bind(worker));
-        Box::pin(async move { Ok(touched.await? > 0) })
+    /// Notes that these lines are called for, or that they are no more. Gives those that are still this worker's.
+    pub fn note_sent<'a>(&'a self, id: Id, worker: u64, lines: &'a [u64], is_sent: bool) -> Asked<'a, Vec<u64>> {
+        const UPDATE: &str = "UPDATE batch_lines SET is_sent = $1 \
+                              WHERE batch_id = $2 AND line IN ($4, $5, $6, $7, $8, $9, $10, $11) AND worker = $3 AND state + 0 = 1 \
+                              RETURNING line";
+        self.ask(move |database| async move {
+            let (mut change, mut noted) = (database.begin().await?, Vec::new());
+            for lines in lines.chunks(NOTED) {
+                let update = sql(UPDATE).bind(u64::from(is_sent)).bind(id).bind(worker);
+                let lines = lines.iter().copied().cycle().take(NOTED).map(Value::from);
+                for row in change.all(update.bind_all(lines.collect::<Vec<_>>())).await? {
+                    noted.push(row.whole("line")?);
+                }
+            }
+            change.commit().await.map(|()| noted)
+        })
     }
 
     /// Notes which batch at a provider has these lines.
@@ -249,17 +257,17 @@ async fn attend(change: &mut Change, batch: &mut Batch, report: &Report) -> Resu
     Ok(())
 }
 
-/// Nobody knows which lines of a dead worker were called for, so each counts as lost once. From then on it is written down before it is sent.
+/// The lines of a dead worker wait again, but for those whose second call was lost with it.
 async fn lose(change: &mut Change, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
     batch.progress.workers.remove(&worker);
-    let twice =
-        sql("UPDATE batch_lines SET state = 4 WHERE batch_id = $1 AND state = 1 AND worker = $2 AND is_sent = 1 \
-                     RETURNING bytes");
+    let twice = sql("UPDATE batch_lines SET state = 4 \
+                     WHERE batch_id = $1 AND state = 1 AND worker = $2 AND is_sent = 1 AND was_lost = 1 RETURNING bytes");
     for row in change.all(twice.bind(batch.id).bind(worker)).await? {
         batch.progress.totals.add(&Totals { failed: 1, bytes: row.whole("bytes")?, ..Totals::default() });
     }
-    let once = sql("UPDATE batch_lines SET state = 0, was_lost = 1 WHERE batch_id = $1 AND state = 1 AND worker = $2");
-    change.run(once.bind(batch.id).bind(worker)).await.map(drop)
+    let others = sql("UPDATE batch_lines SET state = 0, was_lost = was_lost + is_sent, is_sent = 0 \
+                      WHERE batch_id = $1 AND state = 1 AND worker = $2");
+    change.run(others.bind(batch.id).bind(worker)).await.map(drop)
 }
 
 async fn note_results(change: &mut Change, batch: &mut Batch, results: &[LineResult]) -> Result<(), sqlx::Error> {
@@ -327,19 +335,13 @@ async fn take(change: &mut Change, batch: &Batch, report: &Report) -> Result<Vec
         Some(_) => return Ok(Vec::new()),
     };
     let first = format!(
-        "SELECT line, start, bytes, was_lost, remote FROM batch_lines \
+        "SELECT line, start, bytes, remote FROM batch_lines \
          WHERE batch_id = $1 AND state = 0 AND line < $2 {which} ORDER BY line LIMIT $3"
     );
     let mut taken = Vec::new();
     for row in change.all(sql_of(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
         let (number, start, bytes) = (row.whole("line")?, row.whole("start")?, row.whole("bytes")?);
-        taken.push(Line {
-            number,
-            start,
-            bytes,
-            was_lost: row.whole("was_lost")? > 0,
-            remote: row.optional_text("remote")?,
-        });
+        taken.push(Line { number, start, bytes, remote: row.optional_text("remote")? });
     }
     if let Some((first, last)) = taken.first().zip(taken.last()) {
         let update = format!(

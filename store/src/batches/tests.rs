@@ -42,6 +42,12 @@ fn numbers(turn: &Turn) -> Vec<u64> {
     turn.taken.iter().map(|line| line.number).collect()
 }
 
+async fn sent(store: &BatchStore, worker: u64, lines: &[u64], is_sent: bool) -> Vec<u64> {
+    let mut noted = store.note_sent(ID, worker, lines, is_sent).await.unwrap();
+    noted.sort_unstable();
+    noted
+}
+
 #[tokio::test]
 async fn a_line_has_its_first_result_and_is_called_for_once_more_when_it_was_lost() {
     on_both(async |store| {
@@ -51,15 +57,18 @@ async fn a_line_has_its_first_result_and_is_called_for_once_more_when_it_was_los
         assert_eq!(numbers(&unheard), [1, 2]);
         store.lose(ID, 1, 1).await.unwrap();
         assert_eq!(numbers(&turn(store, joins(2, 1)).await), [3], "it has had a turn since");
+        assert_eq!(sent(store, 1, &[0, 1, 2], true).await, [0, 1, 2]);
+        assert_eq!(sent(store, 1, &[2], false).await, [2]);
         store.lose(ID, 1, 2).await.unwrap();
         let again = turn(store, joins(3, 3)).await;
-        assert_eq!((numbers(&again), again.taken[0].was_lost), (vec![0, 1, 2], true));
-        assert!(!store.note_sent(ID, 1, 1).await.unwrap() && store.note_sent(ID, 3, 1).await.unwrap());
+        assert_eq!(numbers(&again), [0, 1, 2]);
+        assert!(sent(store, 1, &[1], true).await.is_empty());
+        assert_eq!(sent(store, 3, &(1..20).collect::<Vec<_>>(), true).await, [1, 2]);
         // The first one was only slow.
         let late = turn(store, Report { wanted: 5, before: 9, ..answers(1, [0]) }).await;
         assert!(late.taken.is_empty());
         assert_eq!(turn(store, answers(3, [0])).await.batch.progress.totals.cost, 5);
-        // The next process of the third node finds line 1 sent for the second time, and line 2 not.
+        // The next process of the third node finds line 1 sent for the second time, and line 2 for the first.
         let next = Report { joins: Some(Worker { node: 3, process: 9, beat: 0 }), ..joins(4, 600) };
         let rest = turn(store, next).await;
         assert_eq!((numbers(&rest)[..2].to_vec(), rest.batch.progress.totals.failed), (vec![2, 4], 1));
@@ -90,7 +99,7 @@ async fn a_batch_that_expires_waits_for_what_runs_and_for_what_a_provider_has() 
         turn(store, Report { leaves: true, ..answers(1, [0]) }).await;
         let late = turn(store, Report { now: 1_000, ..joins(2, 9) }).await;
         assert_eq!((numbers(&late), late.batch.progress.finalizing_at), (vec![1, 2], None));
-        assert_eq!((late.taken[0].remote.as_deref(), late.taken[0].was_lost), (Some("b"), false));
+        assert_eq!(late.taken[0].remote.as_deref(), Some("b"));
         let last = turn(store, Report { unanswered: vec![2], wanted: 9, now: 1_001, ..answers(2, [1]) }).await;
         assert_eq!((numbers(&last), last.batch.progress.finalizing_at), (vec![], Some(1_001)));
         assert!(store.end(ID, &[None, None], 1_002, 5_000).await.unwrap());

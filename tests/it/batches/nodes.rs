@@ -137,8 +137,9 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         .for_each(|text| *calls.entry(text).or_default() += 1);
     let made: u64 = calls.values().sum();
     assert!(calls.values().all(|calls| *calls <= 2), "{:?}", calls.iter().max_by_key(|(_, calls)| **calls));
-    // In the short run, and on a busy machine, a node may be killed while it has the lines of the one before.
-    assert!(errors.len() <= count / if whole.is_some() { 1_000 } else { 4 }, "{} were lost twice", errors.len());
+    // A node may be killed while it calls for the lines of the one before; and between a line's commit and its call.
+    let lost_unsent = errors.len().saturating_sub(calls.values().filter(|calls| **calls == 2).count());
+    assert!(lost_unsent <= 2 && errors.len() <= LIMIT as usize / 2, "{} were lost twice", errors.len());
     until(async || booked(&cluster.clients[0], "test").await >= made).await;
 
     // From its first line to the last one that waited for capacity.
@@ -165,7 +166,7 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         forecasts.len(),
     ));
     if let Some(without) = without {
-        assert!(used >= 0.95 && with[0][1] <= without[0][1] + 10.0);
+        assert!(used >= 0.95 && with[0][1] <= without[0][1] + 10.0 && with[1][0] <= without[1][0] + 2.0);
     }
 }
 
@@ -232,6 +233,23 @@ async fn a_line_that_is_lost_twice_has_an_error_and_a_node_that_stops_loses_none
         (&ended(&app.client, &batch).await["request_counts"]["completed"], app.upstream.stats().requests),
         (&json!(20), 22)
     );
+}
+
+#[tokio::test]
+async fn a_line_that_only_waited_at_a_dead_node_has_both_of_its_calls() {
+    let mut app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
+    let batch = create(&app.client, &lines(8)).await;
+    // Each process has all lines, and calls for one.
+    for calls in 1..=4 {
+        app.upstream.arrived(calls).await;
+        app.gateway.kill9().await.unwrap();
+        app.restart().await.unwrap();
+    }
+    app.upstream.open();
+    let [answers, errors] = results(&app.client, &ended(&app.client, &batch).await).await;
+    // Four calls were lost: two of each line that has an error.
+    assert!(errors.len() <= 2 && answers.len() + errors.len() == 8, "{errors:?}");
+    assert_eq!(app.upstream.stats().requests as usize, 4 + answers.len());
 }
 
 #[tokio::test]
