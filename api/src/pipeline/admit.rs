@@ -24,7 +24,7 @@ pub(super) async fn admit(
     let admitted = loop {
         let sells = app.marketplace.is_selling() && routed.read.caller.pass.is_none() && routed.read.batch.is_none();
         let asked = match sells {
-            true => Box::pin(market::ask_with_room(app, &mut routed)).await,
+            true => Box::pin(market::ask_with_room(app, &mut routed, &context.called)).await,
             false if routed.read.attempts.replicas.need.is_some() => {
                 Box::pin(replicas::ask_with_pings(app, &mut routed, &context.called)).await
             }

@@ -192,9 +192,9 @@ async fn send(
     let mut terms = terms(read, (wire, turned), context, deadline);
     terms.lasts = pool.streams_last.then(|| app.board.clone());
     let mut call_terms = call_terms(app, read, chosen, cache_write_percent, context);
-    call_terms.decision = context.decision.take().filter(|_| given.is_none()).map(|mut decision| {
-        (decision.head.terms.target, decision.head.terms.price) =
-            (Some(target.name.clone()), decided::price(&call_terms.price));
+    call_terms.decision = context.decision.take().map(|mut decision| {
+        let price = if given.is_some() { decided::price_at_service } else { decided::price };
+        (decision.head.terms.target, decision.head.terms.price) = (Some(target.name.clone()), price(&call_terms.price));
         decision
     });
     if let Some(trace) = &call_terms.trace {

@@ -3,6 +3,7 @@
 
 use super::{ReadRequest, RoutedRequest};
 use crate::counted_spend;
+use dialects::chat::{BilledAs, Usage};
 use engine::admission::{Admission, Admitted, Path, Refusal};
 use engine::app::App;
 use engine::decisions::who;
@@ -128,6 +129,12 @@ fn size(app: &App, read: &ReadRequest) -> Size {
 /// What a record says of a price.
 pub(super) fn price(price: &Price) -> Option<[u64; 2]> {
     price.is_known().then_some([price.input_nano_usd_per_1k, price.output_nano_usd_per_1k])
+}
+
+/// The same for a line that a provider's batch service has answered.
+pub(super) fn price_at_service(price: &Price) -> Option<[u64; 2]> {
+    let of = |(prompt, completion)| Usage { prompt, completion, billed_as: BilledAs::Batch, ..Usage::default() };
+    price.is_known().then(|| [(1_000, 0), (0, 1_000)].map(|tokens| price.charge(of(tokens), [100; 2]).cost_nano_usd))
 }
 
 fn micros(span: Duration) -> u64 {

@@ -1,6 +1,6 @@
 //! Where a request meets the marketplace: a supplier is found for it, its call carries a pass, and its own gateway's buyers make room for it.
 
-use super::admit::ask;
+use super::replicas::ask_with_pings;
 use super::{ReadRequest, RoutedRequest};
 use dialects::Pieces;
 use engine::admission::{Admitted, Refusal};
@@ -10,7 +10,7 @@ use engine::error::Error;
 use engine::marketplace::Purchase;
 use engine::off_reactor::off_reactor;
 use engine::refusal::FREE_TIER;
-use engine::request_context::RequestContext;
+use engine::request_context::{CalledFlag, RequestContext};
 use engine::routing::Target;
 use std::pin::pin;
 use std::sync::Arc;
@@ -64,9 +64,13 @@ pub(super) async fn renew(app: &App, target: &Target) {
 }
 
 /// Asks for capacity; where there is none at once, the youngest answer that is sold ends.
-pub(super) async fn ask_with_room(app: &App, routed: &mut RoutedRequest) -> Result<Admitted, Refusal> {
+pub(super) async fn ask_with_room(
+    app: &App,
+    routed: &mut RoutedRequest,
+    called: &CalledFlag,
+) -> Result<Admitted, Refusal> {
     let pool = routed.read.fit.found.pool.label.clone();
-    let mut asking = pin!(ask(app, routed));
+    let mut asking = pin!(ask_with_pings(app, routed, called));
     match tokio::time::timeout(ROOM_AFTER, &mut asking).await {
         Ok(done) => done,
         Err(_) => {

@@ -53,8 +53,8 @@ pub(super) async fn ask_with_pings(
     routed: &mut RoutedRequest,
     called: &CalledFlag,
 ) -> Result<Admitted, Refusal> {
-    let (pool, takes_pings) =
-        (routed.read.fit.found.pool.label.clone(), routed.read.asked.head.stream && !routed.read.is_array);
+    let (read, pool) = (&routed.read, routed.read.fit.found.pool.label.clone());
+    let takes_pings = read.attempts.replicas.need.is_some() && read.asked.head.stream && !read.is_array;
     let mut asking = pin!(ask(app, routed));
     while takes_pings && !app.replicas.has_ready(&pool, &[]) {
         if app.replicas.is_starting(&pool) {

@@ -14,6 +14,9 @@ use store::identity::{Caller, SessionTerms};
 /// Of a caller's requests in flight, lines leave one part in so many.
 const FREE_PART: u64 = 4;
 
+/// What stands behind a model in the label of the pool of its batch service.
+const OF_SERVICE: &str = "@batch-service";
+
 /// What the ledger takes for the longest call of a pool that makes none.
 const NO_CALL_US: u64 = 60_000_000;
 
@@ -21,7 +24,12 @@ impl Admission {
     /// The pool in which lines hold their money while a provider's batch service has them: it has no limits, since they take nothing of the
     /// model's.
     pub fn service_pool(model: &str) -> Arc<str> {
-        format!("{model}@batch-service").into()
+        format!("{model}{OF_SERVICE}").into()
+    }
+
+    /// Whether a pool is one of those.
+    pub fn is_service_pool(label: &str) -> bool {
+        label.ends_with(OF_SERVICE)
     }
 
     /// Sees to it that the ledger has that pool. Until it has, its lines are refused for a while.

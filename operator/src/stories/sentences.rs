@@ -3,6 +3,7 @@
 
 use super::{Others, Story};
 use crate::in_words::{self, amount, money, several, span};
+use engine::admission::Admission;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ledger::model::{Dimension, ScopeKind, Spend};
@@ -172,6 +173,10 @@ fn tried((head, entry): &(Head, Entry)) -> Option<String> {
     Some(match entry.facts.end {
         End::Called(call) if call.is_cut => format!("the call of {target} broke off"),
         End::Called(call) if call.http_status >= 400 => format!("{target} answered {}", call.http_status),
+        // Nobody knows how long it took there.
+        End::Called(_) if head.terms.pool.as_deref().is_some_and(Admission::is_service_pool) => {
+            format!("the batch service of {target} answered")
+        }
         End::Called(call) => format!("{target} answered in {}", span(call.took_us)),
         End::Unreached => format!("{target} could not be reached"),
         End::Left | End::Refused(_) => return None,

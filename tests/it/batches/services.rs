@@ -2,7 +2,8 @@
 
 use super::budgets::CENT;
 use super::{address, call, create, create_with, ended, lines, results, when};
-use crate::people::done;
+use crate::command::said;
+use crate::people::{done, gateway};
 use crate::rig::{app, client_with, sized, until, usage_rows};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -60,6 +61,14 @@ async fn lines_go_there_at_half_the_price_in_either_dialect_unless_the_time_is_s
         assert_eq!((&batch["tokligence"]["cost_nano_usd"], provider.upstream.stats().requests), (&json!(cost), 140));
         let rows = usage_rows(&app.client, 140).await;
         assert_eq!(rows.iter().map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum::<u64>(), cost);
+        let why = ["why", answers[120]["response"]["request_id"].as_str().unwrap()];
+        until(async || gateway(&app, &why).await.status.success()).await;
+        let told = said(&gateway(&app, &[&why[..], &["--output", "table"]].concat()).await);
+        assert!(told.contains("the batch service of m answered") && told.contains("$5000.00 in"), "{told}");
+        let preview = async || {
+            done(&app, &["preview", "pool set m --concurrent 2"]).await["all"]["happened"]["cost_nano_usd"].clone()
+        };
+        until(async || preview().await == cost).await;
 
         let soon = ended(&app.client, &address(&create_with(&app.client, &lines(3), "1h", &[]).await)).await;
         assert_eq!(
