@@ -13,7 +13,7 @@ const START: &str = "x-anthropic-billing-header:";
 /// Takes it out of a request.
 pub(crate) fn take_out(request: &mut Request) {
     for turn in request.turns.iter_mut().filter(|turn| turn.role == Role::System) {
-        turn.parts.retain(|part| !matches!(part, Part::Text(text) if text.starts_with(START)));
+        turn.parts.retain(|part| !matches!(part, Part::Text(text) if is_started(text.written())));
     }
     request.turns.retain(|turn| turn.role != Role::System || !turn.parts.is_empty());
 }

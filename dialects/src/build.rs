@@ -23,6 +23,13 @@ pub(crate) fn object(out: &mut Vec<u8>, write: impl FnOnce(&mut Object<'_>)) {
     out.push(b'}');
 }
 
+/// Writes a request of about so many bytes, unless something in it cannot be said.
+pub(crate) fn request<E>(bytes: usize, write: impl FnOnce(&mut Object<'_>) -> Result<(), E>) -> Result<Vec<u8>, E> {
+    let (mut out, mut written) = (Vec::with_capacity(bytes), Ok(()));
+    object(&mut out, |o| written = write(o));
+    written.map(|()| out)
+}
+
 /// One object as text.
 pub(crate) fn object_text(write: impl FnOnce(&mut Object<'_>)) -> String {
     let mut out = Vec::new();
@@ -113,6 +120,20 @@ impl Object<'_> {
         self
     }
 
+    /// An array of what `write` makes of each of these, as far as it gets. Says whether it has any element.
+    pub(crate) fn each<T, E>(
+        &mut self,
+        name: &str,
+        all: impl IntoIterator<Item = T>,
+        mut write: impl FnMut(&mut Array<'_>, T) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        let mut written = Ok(false);
+        self.array(name, |array| {
+            written = all.into_iter().try_for_each(|one| write(array, one)).map(|()| !array.is_first);
+        });
+        written
+    }
+
     pub(crate) fn texts(&mut self, name: &str, texts: &[String]) -> &mut Self {
         self.array(name, |array| texts.iter().for_each(|text| array.text(text)))
     }
@@ -128,6 +149,22 @@ impl Array<'_> {
 
     pub(crate) fn object(&mut self, write: impl FnOnce(&mut Object<'_>)) {
         object(self.next(), write);
+    }
+
+    /// An object that is taken back unless `write` says that it is wanted.
+    pub(crate) fn object_if<E>(&mut self, write: impl FnOnce(&mut Object<'_>) -> Result<bool, E>) -> Result<(), E> {
+        let (before, was_first, mut is_wanted) = (self.out.len(), self.is_first, Ok(true));
+        self.object(|o| is_wanted = write(o));
+        if !is_wanted? {
+            self.out.truncate(before);
+            self.is_first = was_first;
+        }
+        Ok(())
+    }
+
+    /// An object in which something may not be said.
+    pub(crate) fn try_object<T, E>(&mut self, write: impl FnOnce(&mut Object<'_>) -> Result<T, E>) -> Result<(), E> {
+        self.object_if(|o| write(o).map(|_| true))
     }
 
     pub(crate) fn raw(&mut self, raw: &str) {

@@ -5,8 +5,9 @@
 //! second reading pays.
 
 use crate::Family;
-use crate::chat::{Caching, Changes, Part, Request, Role};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use crate::chat::{Caching, Changes, Part, Request, Role, Text};
+use highway::HighwayHasher;
+use std::hash::{Hash, Hasher};
 
 /// The places up to which Anthropic keeps a prompt at the most.
 const MARKS_MAX: usize = 4;
@@ -57,14 +58,14 @@ fn is_mark(part: &Part) -> bool {
 
 /// What other requests of the same program begin with, too: its tools, and what the system says.
 fn beginning(request: &Request, model: &str) -> u64 {
-    let mut hash = DefaultHasher::new();
+    let mut hash = HighwayHasher::default();
     model.hash(&mut hash);
     for tool in &request.tools {
-        (&tool.name, &tool.description, &tool.schema).hash(&mut hash);
+        (&tool.name, tool.description.as_ref().map(Text::written), &tool.schema).hash(&mut hash);
     }
     for part in request.turns.iter().take_while(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts) {
         if let Part::Text(text) = part {
-            text.hash(&mut hash);
+            text.written().hash(&mut hash);
         }
     }
     hash.finish()

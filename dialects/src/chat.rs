@@ -5,6 +5,7 @@
 
 mod event;
 mod request;
+mod text;
 mod usage;
 
 pub use event::{Answer, Block, BlockContent, Event, Failure, Stop, arguments};
@@ -12,6 +13,7 @@ pub(crate) use request::{
     Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
     Turn,
 };
+pub(crate) use text::Text;
 pub(crate) use usage::Extras;
 pub use usage::{Basis, BilledAs, HostedCalls, Units, Usage};
 

@@ -1,18 +1,21 @@
 //! Reads JSON objects for translation: every member is taken by name, and what is left over is refused or noted by its
 //! path, so that nothing a client asked for is lost in silence. Builds no tree; what is not looked at stays text.
 
+mod place;
+
+use crate::chat::Text;
 use crate::error::Error;
-use crate::json::{self, Cursor};
+use crate::json::{self, Cursor, Ends};
+use place::{Place, Step};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-/// Paths of members that nobody took, of one request.
-type LeftOut = Rc<RefCell<Vec<String>>>;
+/// No object is read that stands deeper: the answer of a tool has parts, which may be answers of tools, and reading recurses.
+const DEPTH_MAX: usize = 32;
 
 /// As many paths are noted, each of so many characters: enough to find them.
 const PATHS_MAX: usize = 16;
@@ -21,18 +24,15 @@ const PATH_MAX: usize = 64;
 /// An object whose members are taken one by one.
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
-    /// Where the object stands in the request; empty at the top.
-    at: String,
+    place: Rc<Place<'a>>,
     members: Vec<(Cow<'a, str>, &'a str)>,
-    left_out: LeftOut,
 }
 
 /// A value and where it stands.
 #[derive(Debug)]
 pub(crate) struct At<'a> {
-    pub(crate) at: String,
+    place: Place<'a>,
     pub(crate) raw: &'a str,
-    left_out: LeftOut,
 }
 
 impl<'a> Fields<'a> {
@@ -54,26 +54,22 @@ impl<'a> Fields<'a> {
 
     /// Where a member stands.
     pub(crate) fn path(&self, name: &str) -> String {
-        if self.at.is_empty() { name.to_owned() } else { format!("{}.{name}", self.at) }
+        self.place.inner(Step::Member(name.to_owned().into())).to_string()
     }
 
     /// Takes a member; of repeated ones the last. A null is none.
     pub(crate) fn take(&mut self, name: &str) -> Option<&'a str> {
-        let mut found = None;
-        self.members.retain(|(other, raw)| {
-            let is_it = other == name;
-            if is_it {
-                found = Some(*raw);
-            }
-            !is_it
-        });
-        found.filter(|raw| *raw != "null")
+        self.take_named(name).map(|(_, raw)| raw)
+    }
+
+    fn take_named(&mut self, name: &str) -> Option<(Cow<'a, str>, &'a str)> {
+        self.members.extract_if(.., |(other, _)| other == name).last().filter(|(_, raw)| *raw != "null")
     }
 
     /// Takes a member with its place.
     pub(crate) fn value(&mut self, name: &str) -> Option<At<'a>> {
-        let raw = self.take(name)?;
-        Some(At { at: self.path(name), raw, left_out: self.left_out.clone() })
+        let (name, raw) = self.take_named(name)?;
+        Some(At { place: self.place.inner(Step::Member(name)), raw })
     }
 
     /// Takes a text.
@@ -84,6 +80,16 @@ impl<'a> Fields<'a> {
     /// Takes a text that must be there.
     pub(crate) fn need_text(&mut self, name: &str) -> Result<String, Error> {
         self.text(name)?.ok_or_else(|| self.missing(name))
+    }
+
+    /// Takes a text that is carried, and not looked into.
+    pub(crate) fn carried(&mut self, name: &str) -> Result<Option<Text>, Error> {
+        self.take(name).map(|raw| Text::of_value(raw).ok_or_else(|| wrong(&self.path(name), "a string"))).transpose()
+    }
+
+    /// Takes such a text that must be there.
+    pub(crate) fn need_carried(&mut self, name: &str) -> Result<Text, Error> {
+        self.carried(name)?.ok_or_else(|| self.missing(name))
     }
 
     /// Takes a boolean.
@@ -190,7 +196,7 @@ impl<'a> Fields<'a> {
     /// Notes that a member is left out.
     pub(crate) fn leave(&self, name: &str) {
         let path = plain(&self.path(name));
-        let mut known = self.left_out.borrow_mut();
+        let mut known = self.place.whole.left_out.borrow_mut();
         if known.len() < PATHS_MAX && !known.contains(&path) {
             known.push(path);
         }
@@ -198,22 +204,36 @@ impl<'a> Fields<'a> {
 
     /// Ends the reading of a whole request: the paths of all that was left out, in every object inside too.
     pub(crate) fn rest_left_out(self) -> impl Iterator<Item = Cow<'static, str>> {
-        let left_out = self.left_out.clone();
+        let whole = self.place.whole.clone();
         self.leave_rest();
-        left_out.take().into_iter().map(Cow::Owned)
+        whole.left_out.take().into_iter().map(Cow::Owned)
     }
 }
 
 impl<'a> At<'a> {
     /// A value that stands for itself.
     pub(crate) fn new(at: impl Into<String>, raw: &'a str) -> Self {
-        Self { at: at.into(), raw, left_out: LeftOut::default() }
+        Self { place: Place::top(at.into(), Ends::default()), raw }
+    }
+
+    /// A request of which all is going to be read.
+    pub(crate) fn request(body: &'a str) -> Self {
+        Self { place: Place::top(String::new(), Ends::of(body)), raw: body }
+    }
+
+    /// Where it stands.
+    pub(crate) fn path(&self) -> String {
+        self.place.to_string()
     }
 
     /// The value as an object.
     pub(crate) fn fields(&self) -> Result<Fields<'a>, Error> {
-        let Members(members) = Members::of(self.raw).ok_or_else(|| wrong(&self.at, "an object"))?;
-        Ok(Fields { at: self.at.clone(), members, left_out: self.left_out.clone() })
+        if self.place.depth > DEPTH_MAX {
+            return Err(wrong(&self.path(), "a value that is nested less deep"));
+        }
+        let members = Members::by(self.raw, &self.place.whole.ends);
+        let Members(members) = members.ok_or_else(|| wrong(&self.path(), "an object"))?;
+        Ok(Fields { place: Rc::new(self.place.clone()), members })
     }
 
     /// The value as an object of protobuf's JSON.
@@ -229,15 +249,19 @@ impl<'a> At<'a> {
 
     /// The elements of the array that the value is.
     pub(crate) fn elements(&self) -> Result<Vec<At<'a>>, Error> {
-        let values = json::elements(self.raw).ok_or_else(|| wrong(&self.at, "an array"))?;
-        let place =
-            |(i, raw): (usize, &'a str)| At { at: format!("{}[{i}]", self.at), raw, left_out: self.left_out.clone() };
-        Ok(values.into_iter().enumerate().map(place).collect())
+        let values = json::elements(self.raw, &self.place.whole.ends).ok_or_else(|| wrong(&self.path(), "an array"))?;
+        let array = Rc::new(self.place.clone());
+        Ok(values.into_iter().enumerate().map(|(at, raw)| At { place: array.inner(Step::Element(at)), raw }).collect())
     }
 
     /// The value as a text, if it is one.
     pub(crate) fn text(&self) -> Option<String> {
         json::string(self.raw)
+    }
+
+    /// The value as a text that is carried, where an array of parts may stand as well.
+    pub(crate) fn content(&self) -> Result<Text, Error> {
+        Text::of_value(self.raw).ok_or_else(|| wrong(&self.path(), "a string or an array"))
     }
 }
 
@@ -295,9 +319,13 @@ pub(crate) struct Members<'a>(pub(crate) Vec<(Cow<'a, str>, &'a str)>);
 impl<'a> Members<'a> {
     /// Those of the object that `raw` is. Quicker over long texts than serde, which can say what is wrong.
     pub(crate) fn of(raw: &'a str) -> Option<Self> {
+        Self::by(raw, &Ends::default())
+    }
+
+    fn by(raw: &'a str, ends: &Ends) -> Option<Self> {
         let (mut cursor, mut members) = (Cursor::new(raw), Vec::with_capacity(8));
         cursor.object(|cursor, name| {
-            members.push((name.text()?, cursor.value()?));
+            members.push((name.text()?, cursor.value_by(ends)?));
             Some(())
         })?;
         cursor.end().map(|()| Self(members))
@@ -319,7 +347,7 @@ impl<'de> Deserialize<'de> for Members<'de> {
             }
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut members = Vec::with_capacity(8);
-                while let Some(Text(name)) = map.next_key::<Text<'de>>()? {
+                while let Some(Name(name)) = map.next_key::<Name<'de>>()? {
                     members.push((name, map.next_value::<&RawValue>()?.get()));
                 }
                 Ok(Members(members))
@@ -330,21 +358,21 @@ impl<'de> Deserialize<'de> for Members<'de> {
 }
 
 /// A text, borrowed where it holds no escapes.
-struct Text<'a>(Cow<'a, str>);
+struct Name<'a>(Cow<'a, str>);
 
-impl<'de> Deserialize<'de> for Text<'de> {
+impl<'de> Deserialize<'de> for Name<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Either;
         impl<'de> Visitor<'de> for Either {
-            type Value = Text<'de>;
+            type Value = Name<'de>;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a string")
             }
             fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
-                Ok(Text(Cow::Borrowed(text)))
+                Ok(Name(Cow::Borrowed(text)))
             }
             fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
-                Ok(Text(Cow::Owned(text.to_owned())))
+                Ok(Name(Cow::Owned(text.to_owned())))
             }
         }
         deserializer.deserialize_str(Either)

@@ -91,7 +91,7 @@ pub(crate) fn fit(request: &mut Request, (from, to): (Family, Family), profile: 
     }
     force(request, profile, &mut turned, &mut left_out);
     if !profile.model.prefill && request.turns.last().is_some_and(is_unfinished) {
-        request.say(Role::User, Part::Text(GO_ON.to_owned()));
+        request.say(Role::User, Part::Text(GO_ON.into()));
     }
     if request.parallel == Some(false) && !profile.vendor.one_call && !request.tools.is_empty() {
         request.parallel = None;
@@ -157,7 +157,7 @@ fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out:
         let of_these = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
         let wish = format!("<system-reminder>\nAnswer with a call of one of your tools{of_these}.\n</system-reminder>");
         // At the end, so that what stands before it can be read from a cache.
-        request.say(Role::User, Part::Text(wish));
+        request.say(Role::User, Part::Text(wish.into()));
         request.choice = Some(Choice::Auto);
         left_out.push("tool_choice".into());
         return;
@@ -174,7 +174,7 @@ fn is_unfinished(turn: &Turn) -> bool {
 }
 
 fn say_first(request: &mut Request, text: &str) {
-    let part = Part::Text(text.to_owned());
+    let part = Part::Text(text.into());
     match request.turns.first_mut() {
         Some(first) if first.role == Role::System => first.parts.push(part),
         _ => request.turns.insert(0, Turn { role: Role::System, parts: vec![part] }),
@@ -191,7 +191,8 @@ fn system_first(request: &mut Request) {
         for part in turn.parts {
             match part {
                 Part::Text(text) if began && turn.role == Role::System => {
-                    request.say(Role::User, Part::Text(format!("<system-reminder>\n{text}\n</system-reminder>")));
+                    let reminder = format!("<system-reminder>\n{}\n</system-reminder>", text.said());
+                    request.say(Role::User, Part::Text(reminder.into()));
                 }
                 part => request.say(turn.role, part),
             }
@@ -207,7 +208,7 @@ fn show_pictures(parts: &mut Vec<Part>) {
         let (media, mut rest): (Vec<Part>, Vec<Part>) =
             std::mem::take(parts).into_iter().partition(|part| matches!(part, Part::Media(_)));
         if rest.is_empty() && !media.is_empty() {
-            rest.push(Part::Text(PICTURES_FOLLOW.to_owned()));
+            rest.push(Part::Text(PICTURES_FOLLOW.into()));
         }
         *parts = rest;
         pictures.extend(media);

@@ -4,11 +4,13 @@
 //! The fixtures are read here too: what one dialect says, and how each of the others says it.
 
 use super::*;
+use crate::chat::Changes;
 use crate::chat::{AnswerSummary, Keep};
 use crate::openai::answer;
 use crate::sse::{Judge, Scanner};
 use crate::tokens::Meter;
 use crate::tokens::Tokenizer;
+use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::path::Path;

@@ -1,8 +1,10 @@
 //! Reads JSON without building a tree: the members of one object as they stand, and the texts inside a value.
 
 mod cursor;
+mod ends;
 
 pub(crate) use cursor::{Cursor, Written};
+pub(crate) use ends::Ends;
 
 use crate::tokens::Piece;
 use serde::{Deserialize, Deserializer};
@@ -59,9 +61,9 @@ pub(crate) fn members_with<F: Field>(
 }
 
 /// The values of the array that `raw` is, as they stand.
-pub(crate) fn elements(raw: &str) -> Option<Vec<&str>> {
+pub(crate) fn elements<'a>(raw: &'a str, ends: &Ends) -> Option<Vec<&'a str>> {
     let (mut cursor, mut values) = (Cursor::new(raw), Vec::new());
-    cursor.array(|cursor| cursor.value().map(|value| values.push(value)))?;
+    cursor.array(|cursor| cursor.value_by(ends).map(|value| values.push(value)))?;
     cursor.end().map(|()| values)
 }
 

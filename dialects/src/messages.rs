@@ -97,9 +97,9 @@ impl Judge for Collector {
 
 fn put_part(all: &mut Array<'_>, part: &Part) {
     match part {
-        Part::Text(text) => put_text(all, "text", text),
+        Part::Text(text) => put_text(all, "text", &text.said()),
         Part::Thinking { text, .. } => put_text(all, "reasoning", text),
-        Part::Refusal(text) => put_text(all, "refusal", text),
+        Part::Refusal(text) => put_text(all, "refusal", &text.said()),
         Part::ToolUse(call) => put_call(all, &call.id, &call.name, &call.input),
         Part::ToolResult { id, parts, .. } => {
             let put_all = |all: &mut Array<'_>| parts.iter().for_each(|part| put_part(all, part));

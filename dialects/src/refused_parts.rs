@@ -23,9 +23,9 @@ pub(crate) fn mend(request: &mut Request, profile: Profile) -> bool {
     if !profile.vendor.blanks
         && let Some(turn) = request.turns.last_mut().filter(|turn| turn.role == Role::Assistant)
         && let Some(Part::Text(text)) = turn.parts.last_mut()
-        && text.ends_with(char::is_whitespace)
+        && text.said().ends_with(char::is_whitespace)
     {
-        text.truncate(text.trim_end().len());
+        *text = text.said().trim_end().into();
         is_changed = true;
     }
     // Nobody has asked anything yet: what the system says is the question.
@@ -43,7 +43,7 @@ fn mend_parts(parts: &mut Vec<Part>, takes_blanks: bool) -> bool {
     let (count, mut is_changed) = (parts.len(), false);
     if !takes_blanks {
         // One without a letter is left out without a word, as ever.
-        parts.retain(|part| !matches!(part, Part::Text(text) if !text.is_empty() && text.trim().is_empty()));
+        parts.retain(|part| !matches!(part, Part::Text(text) if text.is_blank()));
     }
     for part in parts.iter_mut() {
         match part {

@@ -3,6 +3,9 @@
 use crate::build::{Object, object_text};
 use crate::fields::Members;
 
+/// Schemas that stand deeper in another stay as they are, for their vendor to refuse: closing recurses.
+const DEPTH_MAX: usize = 32;
+
 /// The schema of a tool without arguments.
 pub(crate) const NO_ARGUMENTS: &str = r#"{"type":"object","properties":{}}"#;
 
@@ -29,6 +32,12 @@ pub(crate) fn with_properties(schema: String) -> String {
 ///
 /// Source: `lib/_parse/_transform.py` of anthropic's Python SDK, 2026-12.
 pub(crate) fn closed(schema: &str) -> String {
+    closed_within(schema, DEPTH_MAX)
+}
+
+fn closed_within(schema: &str, depth: usize) -> String {
+    let Some(depth) = depth.checked_sub(1) else { return schema.to_owned() };
+    let closed = |inner: &str| closed_within(inner, depth);
     let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(schema) else { return schema.to_owned() };
     let is_object = members.iter().any(|(name, raw)| name == "type" && *raw == "\"object\"" || name == "properties");
     object_text(|o| {
@@ -38,7 +47,7 @@ pub(crate) fn closed(schema: &str) -> String {
                 "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" | "minLength"
                 | "maxLength" | "pattern" | "minItems" | "maxItems" | "uniqueItems" | "minProperties"
                 | "maxProperties" => {}
-                "properties" | "$defs" | "definitions" => _ = o.object(name, |o| each(o, raw)),
+                "properties" | "$defs" | "definitions" => _ = o.object(name, |o| each(o, raw, depth)),
                 "items" => _ = o.raw(name, &closed(raw)),
                 "anyOf" | "oneOf" | "allOf" => {
                     let choices: Vec<&serde_json::value::RawValue> = serde_json::from_str(raw).unwrap_or_default();
@@ -55,9 +64,9 @@ pub(crate) fn closed(schema: &str) -> String {
     })
 }
 
-fn each(o: &mut Object<'_>, raw: &str) {
+fn each(o: &mut Object<'_>, raw: &str, depth: usize) {
     let Members(members) = serde_json::from_str(raw).unwrap_or(Members(Vec::new()));
-    members.iter().for_each(|(name, raw)| _ = o.raw(name, &closed(raw)));
+    members.iter().for_each(|(name, raw)| _ = o.raw(name, &closed_within(raw, depth)));
 }
 
 #[cfg(test)]

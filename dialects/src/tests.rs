@@ -13,7 +13,8 @@ mod usage;
 mod vendors;
 
 use super::*;
-use crate::chat::{Block, Caching};
+use crate::chat::{Block, Caching, Changes};
+use bytes::Bytes;
 use serde_json::{Value, json};
 
 const WIRES: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini];

@@ -3,13 +3,12 @@
 
 use crate::error::Error;
 use bytes::Bytes;
+use dialects::SMALL_BYTES_MAX;
 use dialects::tokens::INLINE_BYTES_MAX;
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use tokio::sync::Semaphore;
 
-/// Bodies up to this many bytes are read in no time: their JSON is, at a gigabyte a second.
-const READ_BYTES_MAX: usize = 256 << 10;
 /// From here on a body is one of the largest.
 const LARGEST_MIN: usize = 4 << 20;
 
@@ -21,7 +20,7 @@ static LANES: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
 
 /// Whether a body is not read in no time.
 pub fn is_large(body: &Bytes) -> bool {
-    body.len() > READ_BYTES_MAX
+    body.len() > SMALL_BYTES_MAX
 }
 
 /// Runs `work`, which reads a body, here on a small one, on another thread on a large one.

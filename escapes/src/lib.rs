@@ -93,10 +93,13 @@ fn unit(digits: &[u8]) -> Option<u16> {
 /// Writes a text as a string, with its quotes.
 pub fn write(out: &mut Vec<u8>, text: &str) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    const SHORT_BYTES: usize = 16;
     let (bytes, mut from) = (text.as_bytes(), 0);
     out.reserve(bytes.len() + 2);
     out.push(b'"');
-    for at in places(bytes, |block| block.are([b'"', b'\\']) | block.controls()) {
+    // Names are over before a block is filled.
+    let is_plain = bytes.len() <= SHORT_BYTES && bytes.iter().all(|byte| !matches!(byte, b'"' | b'\\' | ..b' '));
+    for at in places(if is_plain { &[] } else { bytes }, |block| block.are([b'"', b'\\']) | block.controls()) {
         out.extend_from_slice(&bytes[from..at]);
         match bytes[at] {
             b'\n' => out.extend_from_slice(b"\\n"),

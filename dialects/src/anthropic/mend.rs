@@ -104,7 +104,7 @@ fn turn(array: &mut Array<'_>, turn: &At<'_>, is_last: bool) -> bool {
         return false;
     };
     let written = match elements("content", content) {
-        Ok(parts) => self::parts(&parts, is_unfinished),
+        Ok(parts) => self::parts(&parts, Within::Turn { is_unfinished }),
         Err(_) => text(content, is_unfinished),
     };
     match &written {
@@ -132,11 +132,22 @@ fn text(raw: &str, is_unfinished: bool) -> Written {
     }
 }
 
-fn parts(parts: &[At<'_>], is_unfinished: bool) -> Written {
+/// Where parts stand.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Within {
+    Turn {
+        is_unfinished: bool,
+    },
+    /// The answer of a tool, which has no further such answer in it.
+    Result,
+}
+
+fn parts(parts: &[At<'_>], within: Within) -> Written {
+    let is_unfinished = within == Within::Turn { is_unfinished: true };
     let (mut is_changed, mut count) = (false, 0);
     let written = array_text(|array| {
         for (at, one) in parts.iter().enumerate() {
-            match part(one, is_unfinished && at + 1 == parts.len()) {
+            match part(one, within, is_unfinished && at + 1 == parts.len()) {
                 Written::Same => array.raw(one.raw),
                 Written::Nothing => {
                     is_changed = true;
@@ -157,7 +168,7 @@ fn parts(parts: &[At<'_>], is_unfinished: bool) -> Written {
     }
 }
 
-fn part(part: &At<'_>, is_unfinished: bool) -> Written {
+fn part(part: &At<'_>, within: Within, is_unfinished: bool) -> Written {
     let Some(Members(members)) = Members::of(part.raw) else { return Written::Same };
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let with = |name: &str, raw: &str| Written::Other(object_text(|o| replace(o, &members, name, raw)));
@@ -172,7 +183,7 @@ fn part(part: &At<'_>, is_unfinished: bool) -> Written {
             other => other,
         },
         "\"tool_use\"" => id("id").map_or(Written::Same, |id| with("id", &quoted(&id))),
-        "\"tool_result\"" => result(&members, id("tool_use_id")),
+        "\"tool_result\"" if within != Within::Result => result(&members, id("tool_use_id")),
         "\"image\"" => source(member("source").unwrap_or_default()).map_or(Written::Same, |raw| with("source", &raw)),
         _ => Written::Same,
     }
@@ -181,7 +192,7 @@ fn part(part: &At<'_>, is_unfinished: bool) -> Written {
 /// What a tool answered, which may be empty, and may have pictures.
 fn result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Written {
     let content = members.iter().find(|(name, _)| name == "content");
-    let inner = content.and_then(|(_, raw)| elements("content", raw).ok()).map(|inner| parts(&inner, false));
+    let inner = content.and_then(|(_, raw)| elements("content", raw).ok()).map(|inner| parts(&inner, Within::Result));
     let content = match inner {
         Some(Written::Other(raw)) => Some(raw),
         Some(Written::Nothing) => Some("[]".to_owned()),

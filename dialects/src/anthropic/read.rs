@@ -11,7 +11,7 @@ use crate::fields::{At, Fields, of_type, wrong};
 /// # Errors
 /// Names the first member that cannot be carried.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = Fields::of("", body)?;
+    let mut top = At::request(body).fields()?;
     // How fast Anthropic itself computes, and what it caches.
     top.ignore(&["model", "max_tokens", "stream", "cache_control", "service_tier", "speed"]);
     top.ignore(&["diagnostics", "workspace_id", "user_profile_id"]);
@@ -82,15 +82,16 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
 fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error> {
     let Some(value) = fields.value(name) else { return Ok(Vec::new()) };
     if !value.raw.starts_with('[') {
-        let text = value.text().ok_or_else(|| wrong(&value.at, "a string or an array"))?;
-        return Ok(vec![Part::Text(text)]);
+        return Ok(vec![Part::Text(value.content()?)]);
     }
     let mut parts = Vec::new();
     for element in value.elements()? {
-        if of_type(&element).is_some_and(|kind| is_hosted(&kind)) {
+        let mut inner = element.fields()?;
+        let kind = inner.need_text("type")?;
+        if is_hosted(&kind) {
             fields.leave(name);
         } else {
-            parts.push(block(&element)?);
+            parts.push(block(&kind, inner)?);
         }
     }
     Ok(parts)
@@ -113,18 +114,16 @@ fn search_result(fields: &mut Fields<'_>) -> Result<Part, Error> {
     for part in fields.array("content")? {
         lines.push(part.fields()?.need_text("text")?);
     }
-    Ok(Part::Text(lines.join("\n")))
+    Ok(Part::Text(lines.join("\n").into()))
 }
 
-fn block(block: &At<'_>) -> Result<Part, Error> {
-    let mut fields = block.fields()?;
+fn block(kind: &str, mut fields: Fields<'_>) -> Result<Part, Error> {
     fields.ignore(&["cache_control"]);
-    let kind = fields.need_text("type")?;
-    let part = match kind.as_str() {
+    let part = match kind {
         "text" => {
             // Sources that the model named itself, repeated in its own turn.
             fields.ignore(&["citations"]);
-            Part::Text(fields.need_text("text")?)
+            Part::Text(fields.need_carried("text")?)
         }
         "image" => Part::Media(Media { kind: Kind::Image, source: source(&mut fields)?, name: None }),
         "document" => document(&mut fields)?,
@@ -147,7 +146,7 @@ fn block(block: &At<'_>) -> Result<Part, Error> {
         "redacted_thinking" => Part::Redacted(fields.need_text("data")?),
         "search_result" => search_result(&mut fields)?,
         // A tool that a search for tools found; all are shown to the model from the beginning.
-        "tool_reference" => Part::Text(format!("The tool {} is available.", fields.need_text("tool_name")?)),
+        "tool_reference" => Part::Text(format!("The tool {} is available.", fields.need_text("tool_name")?).into()),
         _ => return Err(fields.refused("type")),
     };
     fields.leave_rest();
@@ -175,7 +174,7 @@ fn document(fields: &mut Fields<'_>) -> Result<Part, Error> {
         "url" => Source::Url { url: source.need_text("url")?, mime: Some("application/pdf".to_owned()) },
         "text" => {
             source.ignore(&["media_type"]);
-            let text = source.need_text("data")?;
+            let text = source.need_carried("data")?;
             source.leave_rest();
             return Ok(Part::Text(text));
         }
@@ -194,7 +193,7 @@ fn tool(tool: &At<'_>) -> Result<Tool, Error> {
     fields.ignore(&["cache_control", "eager_input_streaming", "defer_loading", "allowed_callers", "input_examples"]);
     let tool = Tool {
         name: fields.need_text("name")?,
-        description: fields.text("description")?,
+        description: fields.carried("description")?,
         schema: fields.take("input_schema").map(str::to_owned),
         strict: fields.flag("strict")?,
     };

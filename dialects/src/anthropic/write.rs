@@ -1,6 +1,6 @@
 //! Anthropic messages: writes a request out of the hub.
 
-use crate::build::{Array, Object, array_text, object};
+use crate::build::{self, Array, Object};
 use crate::chat::{Changes, Choice, Format, Head, Kind, Media, Part, Reasoning, Request, Role, Source, Thinking, Tool};
 use crate::error::Error;
 use crate::fields::refused;
@@ -20,15 +20,10 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
     let output_max = changes.output_max.unwrap_or(changes.profile.model.output_max());
     let thinking = thinking(request, changes.profile, output_max);
     let is_budgeted = matches!(thinking, Some(Thought::Budget(_)));
-    let messages = messages(request)?;
-    let system = system(request)?;
-    let mut out = Vec::new();
-    object(&mut out, |o| {
+    build::request(request.bytes, |o| {
         o.text("model", changes.model).whole("max_tokens", output_max);
-        if let Some(system) = &system {
-            o.raw("system", system);
-        }
-        o.raw("messages", &messages);
+        system(o, &request.system())?;
+        o.each("messages", request.dialogue(), message)?;
         if head.stream {
             o.flag("stream", true);
         }
@@ -72,8 +67,8 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
         if let Some(user) = &request.user {
             o.object("metadata", |o| _ = o.text("user_id", user));
         }
-    });
-    Ok(out)
+        Ok(())
+    })
 }
 
 /// How the model is to think.
@@ -154,7 +149,7 @@ fn tools(o: &mut Object<'_>, request: &Request) {
 fn tool(o: &mut Object<'_>, tool: &Tool) {
     o.text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.text("description", description);
+        o.raw("description", description.written());
     }
     o.raw("input_schema", tool.schema.as_deref().unwrap_or(NO_ARGUMENTS));
     if let Some(strict) = tool.strict {
@@ -162,41 +157,20 @@ fn tool(o: &mut Object<'_>, tool: &Tool) {
     }
 }
 
-/// What the system says, wherever the client had it said: Anthropic takes it in one place.
-fn system(request: &Request) -> Result<Option<String>, Error> {
-    let parts = request.turns.iter().filter(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts);
-    let parts: Vec<&Part> = parts.collect();
+/// Anthropic takes what the system says in one place.
+fn system(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
     if parts.iter().any(|part| !matches!(part, Part::Text(_) | Part::Mark(_))) {
         return Err(refused("messages.content"));
     }
-    if parts.is_empty() { Ok(None) } else { blocks(&parts).map(Some) }
+    if parts.is_empty() { Ok(()) } else { blocks(o, "system", parts).map(drop) }
 }
 
-fn messages(request: &Request) -> Result<String, Error> {
-    // Turns of one role that a system's turn stood between are one turn.
-    let mut turns: Vec<(Role, Vec<&Part>)> = Vec::new();
-    for turn in request.turns.iter().filter(|turn| turn.role != Role::System) {
-        match turns.last_mut() {
-            Some((role, parts)) if *role == turn.role => parts.extend(&turn.parts),
-            _ => turns.push((turn.role, turn.parts.iter().collect())),
-        }
+fn message(messages: &mut Array<'_>, (role, mut parts): (Role, Vec<&Part>)) -> Result<(), Error> {
+    if role == Role::User {
+        results_first(&mut parts);
     }
-    let mut failed = None;
-    let text = array_text(|messages| {
-        for (role, mut parts) in turns {
-            if role == Role::User {
-                results_first(&mut parts);
-            }
-            match blocks(&parts) {
-                Ok(content) if content == "[]" => {}
-                Ok(content) => messages.object(|o| {
-                    o.text("role", if role == Role::User { "user" } else { "assistant" }).raw("content", &content);
-                }),
-                Err(error) => failed = Some(error),
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
+    messages
+        .object_if(|o| blocks(o.text("role", if role == Role::User { "user" } else { "assistant" }), "content", &parts))
 }
 
 /// What tools answered has to come first, each with its mark.
@@ -209,17 +183,11 @@ fn results_first(parts: &mut Vec<&Part>) {
     parts.extend(results.into_iter().chain(others));
 }
 
-fn blocks(parts: &[&Part]) -> Result<String, Error> {
-    let mut failed = None;
-    let text = array_text(|array| {
-        for (at, part) in parts.iter().enumerate() {
-            let mark = if let Some(Part::Mark(mark)) = parts.get(at + 1) { Some(mark.as_str()) } else { None };
-            if let Err(error) = block(array, part, mark) {
-                failed = Some(error);
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
+/// Says whether there is any.
+fn blocks(o: &mut Object<'_>, name: &str, parts: &[&Part]) -> Result<bool, Error> {
+    o.each(name, parts.iter().enumerate(), |array, (at, part)| {
+        block(array, part, if let Some(Part::Mark(mark)) = parts.get(at + 1) { Some(mark) } else { None })
+    })
 }
 
 fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), Error> {
@@ -227,7 +195,7 @@ fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), E
         // Anthropic refuses empty texts, which say nothing.
         Part::Text(text) | Part::Refusal(text) if text.is_empty() => {}
         Part::Text(text) | Part::Refusal(text) => array.object(|o| {
-            o.text("type", "text").text("text", text);
+            o.text("type", "text").raw("text", text.written());
             self::mark(o, mark);
         }),
         Part::Media(media) => self::media(array, media, mark)?,
@@ -239,14 +207,15 @@ fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), E
             });
         }
         Part::ToolResult { id, parts, is_error } => {
-            let content = blocks(&parts.iter().collect::<Vec<_>>())?;
-            array.object(|o| {
-                o.text("type", "tool_result").text("tool_use_id", id).raw("content", &content);
+            array.try_object(|o| {
+                o.text("type", "tool_result").text("tool_use_id", id);
+                blocks(o, "content", &parts.iter().collect::<Vec<_>>())?;
                 if *is_error {
                     o.flag("is_error", true);
                 }
                 self::mark(o, mark);
-            });
+                Ok(())
+            })?;
         }
         Part::Thinking { text, signature: Some(signature) } => array.object(|o| {
             o.text("type", "thinking").text("thinking", text).text("signature", signature);

@@ -1,6 +1,7 @@
 //! A request of any dialect, in full: what translation carries from one to another. What a dialect cannot say of it is
 //! refused by the dialect that writes, by the name that the hub gives it.
 
+use super::Text;
 use crate::error::Error;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -21,6 +22,8 @@ pub(crate) struct Request {
     pub(crate) verbosity: Option<String>,
     /// Who asks, in the client's words.
     pub(crate) user: Option<String>,
+    /// About how long it is in any dialect.
+    pub(crate) bytes: usize,
     /// What only the client's own vendor has, and a client does without elsewhere.
     pub(crate) left_out: Vec<Cow<'static, str>>,
 }
@@ -43,7 +46,7 @@ pub(crate) enum Role {
 /// A part of a turn.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Part {
-    Text(String),
+    Text(Text),
     Media(Media),
     ToolUse(ToolUse),
     ToolResult {
@@ -57,7 +60,7 @@ pub(crate) enum Part {
     },
     /// Thinking that only its vendor can read.
     Redacted(String),
-    Refusal(String),
+    Refusal(Text),
     /// Anthropic is to keep the prompt up to here in its cache, for as long as this says in its own words.
     Mark(String),
 }
@@ -136,7 +139,7 @@ impl Source {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tool {
     pub(crate) name: String,
-    pub(crate) description: Option<String>,
+    pub(crate) description: Option<Text>,
     /// A JSON schema, as it was written.
     pub(crate) schema: Option<String>,
     pub(crate) strict: Option<bool>,
@@ -246,6 +249,23 @@ impl Request {
             Some(turn) if turn.role == role => turn.parts.push(part),
             _ => self.turns.push(Turn { role, parts: vec![part] }),
         }
+    }
+
+    /// What the system says, wherever the client had it said.
+    pub(crate) fn system(&self) -> Vec<&Part> {
+        self.turns.iter().filter(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts).collect()
+    }
+
+    /// The other turns. Those of one role that a system's turn stood between are one.
+    pub(crate) fn dialogue(&self) -> Vec<(Role, Vec<&Part>)> {
+        let mut turns: Vec<(Role, Vec<&Part>)> = Vec::with_capacity(self.turns.len());
+        for turn in self.turns.iter().filter(|turn| turn.role != Role::System) {
+            match turns.last_mut() {
+                Some((role, parts)) if *role == turn.role => parts.extend(&turn.parts),
+                _ => turns.push((turn.role, turn.parts.iter().collect())),
+            }
+        }
+        turns
     }
 
     /// The names of the tools that were called, by the ids of the calls: the last call of an id counts.

@@ -3,7 +3,8 @@
 use super::calls::Calls;
 use super::schema::json_schema;
 use crate::chat::{
-    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
+    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
+    ToolUse,
 };
 use crate::error::Error;
 use crate::fields::{At, Fields, wrong};
@@ -14,7 +15,7 @@ use crate::seals;
 /// # Errors
 /// Names the first member that cannot be carried.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = Fields::proto("", body)?;
+    let mut top = At::request(body).message()?;
     // Google's own accounts.
     top.ignore(&["model", "labels", "serviceTier", "store", "cacheControl"]);
     safety(&mut top)?;
@@ -62,7 +63,7 @@ fn safety(top: &mut Fields<'_>) -> Result<(), Error> {
 }
 
 fn content(request: &mut Request, calls: &mut Calls, one: &At<'_>, role: Option<Role>) -> Result<(), Error> {
-    if let (Some(role), Some(text)) = (role, one.text()) {
+    if let (Some(role), Some(text)) = (role, Text::of_value(one.raw)) {
         request.say(role, Part::Text(text));
         return Ok(());
     }
@@ -106,8 +107,8 @@ fn part(calls: &mut Calls, part: &At<'_>) -> Result<Part, Error> {
     let is_thought = fields.flag("thought")? == Some(true);
     // How finely media are looked at is Google's own measure.
     fields.ignore(&["mediaResolution", "partMetadata"]);
-    let part = if let Some(text) = fields.text("text")? {
-        if is_thought { Part::Thinking { text, signature } } else { Part::Text(text) }
+    let part = if let Some(text) = fields.carried("text")? {
+        if is_thought { Part::Thinking { text: text.said().into_owned(), signature } } else { Part::Text(text) }
     } else if let Some(mut data) = fields.message("inlineData")? {
         let (mime, name) = (data.need_text("mimeType")?, data.text("displayName")?);
         let kind = kind(&mime).ok_or_else(|| data.refused("mimeType"))?;
@@ -126,7 +127,7 @@ fn part(calls: &mut Calls, part: &At<'_>) -> Result<Part, Error> {
         result(calls, response)?
     } else {
         fields.leave_rest();
-        return Err(wrong(&part.at, "a part with text, data or a function call"));
+        return Err(wrong(&part.path(), "a part with text, data or a function call"));
     };
     fields.leave_rest();
     Ok(part)
@@ -145,7 +146,7 @@ fn result(calls: &mut Calls, mut response: Fields<'_>) -> Result<Part, Error> {
     let id = response.text("id")?.filter(|id| !id.is_empty()).unwrap_or_else(|| calls.open_id(&name));
     let raw = response.take("response").unwrap_or("{}");
     let mut is_error = false;
-    let mut text = raw.to_owned();
+    let mut text = None;
     // The two members that Google gives a meaning to.
     if let Ok(mut fields) = Fields::of("", raw) {
         let (output, error) = (fields.take("output").or(fields.take("result")), fields.take("error"));
@@ -153,10 +154,10 @@ fn result(calls: &mut Calls, mut response: Fields<'_>) -> Result<Part, Error> {
             && let Some(only) = output.xor(error)
         {
             is_error = error.is_some();
-            text = serde_json::from_str(only).unwrap_or_else(|_| only.to_owned());
+            text = Some(Text::of_value(only).unwrap_or_else(|| only.into()));
         }
     }
-    let mut parts = vec![Part::Text(text)];
+    let mut parts = vec![Part::Text(text.unwrap_or_else(|| raw.into()))];
     for media in response.array("parts")? {
         parts.push(part(calls, &media)?);
     }
@@ -181,7 +182,7 @@ fn standard_base64(data: String) -> String {
 fn function(function: &At<'_>) -> Result<Tool, Error> {
     let mut fields = function.message()?;
     let name = fields.need_text("name")?;
-    let description = fields.text("description")?;
+    let description = fields.carried("description")?;
     let schema = match (fields.take("parametersJsonSchema"), fields.take("parameters")) {
         (Some(raw), _) => Some(raw.to_owned()),
         (None, Some(raw)) => Some(json_schema(&fields.path("parameters"), raw)?),

@@ -59,7 +59,7 @@ fn member(at: &str, name: &str, raw: &str, is_nullable: bool, depth: usize) -> R
         }
         "anyOf" => {
             let each = elements(&at, raw)?;
-            let texts = each.iter().map(|one| object_of(&one.at, one.raw, depth)).collect::<Result<Vec<_>, _>>()?;
+            let texts = each.iter().map(|one| object_of(&one.path(), one.raw, depth)).collect::<Result<Vec<_>, _>>()?;
             array_text(|array| texts.iter().for_each(|text| array.raw(text)))
         }
         // Protobuf writes 64-bit numbers as strings.

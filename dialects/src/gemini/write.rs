@@ -1,10 +1,11 @@
 //! Gemini's generateContent: writes a request out of the hub.
 
-use crate::build::{Array, Object, array_text, object, quoted};
-use crate::chat::{Changes, Choice, Format, Media, Part, Request, Role, Source, Thinking, Tool, ToolUse};
+use crate::build::{self, Array, Object};
+use crate::chat::{Changes, Choice, Format, Media, Part, Request, Role, Source, Text, Thinking, Tool, ToolUse};
 use crate::error::Error;
 use crate::fields::refused;
 use crate::models::Form;
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// The names of the tools that were called, by the ids of the calls.
@@ -21,20 +22,21 @@ pub(crate) const NO_SIGNATURE: &str = "skip_thought_signature_validator";
 /// Names what Gemini has no word for.
 pub(crate) fn request(request: &Request, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
     let called = request.called_tools();
-    let contents = contents(request, &called)?;
-    let system = request.turns.iter().filter(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts);
-    let system: Vec<&Part> = system.collect();
-    let system = if system.is_empty() { None } else { Some(parts(&called, &system)?) };
-    let mut out = Vec::new();
-    object(&mut out, |o| {
-        if let Some(system) = &system {
-            o.object("systemInstruction", |o| _ = o.raw("parts", system));
+    let system = request.system();
+    build::request(request.bytes, |o| {
+        if !system.is_empty() {
+            let mut written = Ok(true);
+            o.object("systemInstruction", |o| written = parts(o, &called, &system));
+            written?;
         }
-        o.raw("contents", &contents);
+        o.each("contents", request.dialogue(), |contents, (role, said)| {
+            contents
+                .object_if(|o| parts(o.text("role", if role == Role::User { "user" } else { "model" }), &called, &said))
+        })?;
         tools(o, request);
         o.object("generationConfig", |o| generation(o, request, changes));
-    });
-    Ok(out)
+        Ok(())
+    })
 }
 
 fn generation(o: &mut Object<'_>, request: &Request, changes: Changes<'_>) {
@@ -117,52 +119,27 @@ fn tools(o: &mut Object<'_>, request: &Request) {
 fn function(o: &mut Object<'_>, tool: &Tool) {
     o.text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.text("description", description);
+        o.raw("description", description.written());
     }
     if let Some(schema) = &tool.schema {
         o.raw("parametersJsonSchema", schema);
     }
 }
 
-fn contents(request: &Request, called: &Called<'_>) -> Result<String, Error> {
-    // Turns of one role that a system's turn stood between are one turn.
-    let mut turns: Vec<(Role, Vec<&Part>)> = Vec::new();
-    for turn in request.turns.iter().filter(|turn| turn.role != Role::System) {
-        match turns.last_mut() {
-            Some((role, parts)) if *role == turn.role => parts.extend(&turn.parts),
-            _ => turns.push((turn.role, turn.parts.iter().collect())),
-        }
-    }
-    let texts = turns.iter().map(|(role, parts)| Ok((*role, self::parts(called, parts)?)));
-    let texts = texts.collect::<Result<Vec<_>, Error>>()?;
-    Ok(array_text(|contents| {
-        for (role, parts) in texts.iter().filter(|(_, parts)| parts != "[]") {
-            contents.object(|o| {
-                o.text("role", if *role == Role::User { "user" } else { "model" }).raw("parts", parts);
-            });
-        }
-    }))
-}
-
-fn parts(called: &Called<'_>, parts: &[&Part]) -> Result<String, Error> {
-    let mut failed = None;
-    let text = array_text(|array| {
-        let mut calls = 0;
-        for part in parts {
-            calls += usize::from(matches!(part, Part::ToolUse(_)));
-            if let Err(error) = self::part(array, called, part, calls == 1) {
-                failed = Some(error);
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
+/// Says whether there is any.
+fn parts(o: &mut Object<'_>, called: &Called<'_>, parts: &[&Part]) -> Result<bool, Error> {
+    let mut calls = 0;
+    o.each("parts", parts, |array, part| {
+        calls += usize::from(matches!(part, Part::ToolUse(_)));
+        self::part(array, called, part, calls == 1)
+    })
 }
 
 fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: bool) -> Result<(), Error> {
     match part {
         // An empty part is refused.
         Part::Text(text) | Part::Refusal(text) if text.is_empty() => {}
-        Part::Text(text) | Part::Refusal(text) => array.object(|o| _ = o.text("text", text)),
+        Part::Text(text) | Part::Refusal(text) => array.object(|o| _ = o.raw("text", text.written())),
         Part::Media(media) => self::media(array, media),
         Part::ToolUse(call) => {
             let args = call.object()?;
@@ -177,7 +154,7 @@ fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: 
             array.object(|o| {
                 o.object("functionResponse", |o| {
                     o.text("id", id).text("name", name);
-                    o.object("response", |o| _ = o.raw(if *is_error { "error" } else { "output" }, &output));
+                    o.object("response", |o| _ = o.raw(if *is_error { "error" } else { "output" }, output.written()));
                 });
             });
         }
@@ -205,12 +182,15 @@ fn call(o: &mut Object<'_>, call: &ToolUse, args: &str, is_first: bool) {
 }
 
 /// What a tool answered: one text, each part on lines of its own.
-fn output(parts: &[Part]) -> Result<String, Error> {
+fn output(parts: &[Part]) -> Result<Cow<'_, Text>, Error> {
+    if let [Part::Text(text)] = parts {
+        return Ok(Cow::Borrowed(text));
+    }
     let texts = parts.iter().map(|part| match part {
-        Part::Text(text) => Ok(text.as_str()),
+        Part::Text(text) => Ok(text.said()),
         _ => Err(refused("messages.content.tool_result.content")),
     });
-    Ok(quoted(&texts.collect::<Result<Vec<_>, _>>()?.join("\n")))
+    Ok(Cow::Owned(texts.collect::<Result<Vec<_>, _>>()?.join("\n").into()))
 }
 
 fn media(array: &mut Array<'_>, media: &Media) {

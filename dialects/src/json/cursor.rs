@@ -1,6 +1,7 @@
 //! Goes through JSON as it stands: where its values begin and end. Copies nothing, and takes no more than a look at long strings. Takes what
 //! serde_json takes.
 
+use super::Ends;
 use std::borrow::Cow;
 
 /// What may stand between two values.
@@ -87,6 +88,14 @@ impl<'a> Cursor<'a> {
     /// Goes past a value, however deep it is; gives it as it stands.
     pub(crate) fn value(&mut self) -> Option<&'a str> {
         self.value_with(|_| {})
+    }
+
+    /// The same, in one step where its end is known.
+    pub(crate) fn value_by(&mut self, ends: &Ends) -> Option<&'a str> {
+        self.peek()?;
+        let Some(length) = ends.length(self.rest()) else { return self.value() };
+        self.at += length;
+        self.text.get(self.at - length..self.at)
     }
 
     /// The same; of an array, `comma` is told where each comma between its own elements stands.
@@ -202,7 +211,7 @@ impl<'a> Cursor<'a> {
         is_there
     }
 
-    fn rest(&self) -> &'a [u8] {
+    pub(super) fn rest(&self) -> &'a [u8] {
         &self.text.as_bytes()[self.at..]
     }
 }

@@ -24,7 +24,7 @@ const OF_THE_SERVICE: [&str; 9] = [
 /// # Errors
 /// Names the first member that cannot be carried.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = Fields::of("", body)?;
+    let mut top = At::request(body).fields()?;
     top.ignore(&["model", "max_tokens", "max_completion_tokens"]);
     top.ignore(&OF_THE_SERVICE);
     let mut request = Request { sampling: sampling(&mut top)?, ..Request::default() };
@@ -109,7 +109,7 @@ fn assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error
         request.say(Role::Assistant, Part::Thinking { text: text.unwrap_or_default(), signature });
     }
     content(fields)?.into_iter().for_each(|part| request.say(Role::Assistant, part));
-    if let Some(refusal) = fields.text("refusal")? {
+    if let Some(refusal) = fields.carried("refusal")? {
         request.say(Role::Assistant, Part::Refusal(refusal));
     }
     for call in fields.array("tool_calls")? {
@@ -147,26 +147,23 @@ fn content(fields: &mut Fields<'_>) -> Result<Vec<Part>, Error> {
         Some(value) if value.raw.starts_with('[') => {
             let mut parts = Vec::new();
             for element in value.elements()? {
-                let mark = element.fields()?.take("cache_control").map(|raw| Part::Mark(raw.to_owned()));
-                parts.push(part(&element)?);
+                let mut fields = element.fields()?;
+                let mark = fields.take("cache_control").map(|raw| Part::Mark(raw.to_owned()));
+                parts.push(part(fields)?);
                 parts.extend(mark);
             }
             Ok(parts)
         }
-        Some(value) => {
-            let text = value.text().ok_or_else(|| crate::fields::wrong(&value.at, "a string or an array"))?;
-            Ok(vec![Part::Text(text)])
-        }
+        Some(value) => Ok(vec![Part::Text(value.content()?)]),
     }
 }
 
-fn part(part: &At<'_>) -> Result<Part, Error> {
-    let mut fields = part.fields()?;
-    fields.ignore(&["prompt_cache_breakpoint", "cache_control"]);
+fn part(mut fields: Fields<'_>) -> Result<Part, Error> {
+    fields.ignore(&["prompt_cache_breakpoint"]);
     let kind = fields.need_text("type")?;
     let part = match kind.as_str() {
-        "text" => Part::Text(fields.need_text("text")?),
-        "refusal" => Part::Refusal(fields.need_text("refusal")?),
+        "text" => Part::Text(fields.need_carried("text")?),
+        "refusal" => Part::Refusal(fields.need_carried("refusal")?),
         "image_url" => {
             let mut image = fields.object("image_url")?.ok_or_else(|| fields.missing("image_url"))?;
             // How finely an image is looked at is OpenAI's own measure.
@@ -215,7 +212,7 @@ fn tool(tool: &At<'_>) -> Result<Tool, Error> {
 pub(crate) fn function_tool(function: &mut Fields<'_>) -> Result<Tool, Error> {
     Ok(Tool {
         name: function.need_text("name")?,
-        description: function.text("description")?,
+        description: function.carried("description")?,
         schema: function.take("parameters").map(str::to_owned),
         strict: function.flag("strict")?,
     })
@@ -224,7 +221,7 @@ pub(crate) fn function_tool(function: &mut Fields<'_>) -> Result<Tool, Error> {
 fn choice(top: &mut Fields<'_>) -> Result<Option<Choice>, Error> {
     let Some(value) = top.value("tool_choice") else { return Ok(None) };
     if let Some(word) = value.text() {
-        return Ok(Some(word_choice(&word).ok_or_else(|| crate::fields::refused(value.at))?));
+        return Ok(Some(word_choice(&word).ok_or_else(|| crate::fields::refused(value.path()))?));
     }
     let mut fields = value.fields()?;
     let chosen = match fields.need_text("type")?.as_str() {

@@ -1,6 +1,6 @@
 //! OpenAI chat completions: writes a request out of the hub.
 
-use crate::build::{Array, Object, array_text, object};
+use crate::build::{self, Array, Object};
 use crate::chat::{Changes, Choice, Format, Head, Kind, Media, Part, Request, Role, Source, Turn, arguments};
 use crate::error::Error;
 use crate::fields::refused;
@@ -15,11 +15,10 @@ const USER_BYTES_MAX: usize = 64;
 /// # Errors
 /// Names what OpenAI has no word for.
 pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
-    let messages = messages(request, changes.profile.model.thoughts_go_back)?;
-    let mut out = Vec::new();
-    object(&mut out, |o| {
+    let thoughts_go_back = changes.profile.model.thoughts_go_back;
+    build::request(request.bytes, |o| {
         o.text("model", changes.model);
-        o.raw("messages", &messages);
+        o.each("messages", &request.turns, |messages, turn| turn_messages(messages, turn, thoughts_go_back))?;
         if let Some(cap) = changes.output_max {
             o.whole(changes.output_field, cap);
         }
@@ -43,8 +42,8 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
         if let Some(user) = &request.user {
             o.text("user", &short_user(user));
         }
-    });
-    Ok(out)
+        Ok(())
+    })
 }
 
 /// Who asks, in the length that OpenAI takes: a longer name stands as its hash.
@@ -101,7 +100,7 @@ fn tools(o: &mut Object<'_>, request: &Request) {
 fn function(o: &mut Object<'_>, tool: &crate::chat::Tool) {
     o.text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.text("description", description);
+        o.raw("description", description.written());
     }
     if let Some(schema) = &tool.schema {
         o.raw("parameters", schema);
@@ -128,18 +127,6 @@ fn format(o: &mut Object<'_>, format: &Format) {
     }
 }
 
-fn messages(request: &Request, thoughts_go_back: bool) -> Result<String, Error> {
-    let mut failed = None;
-    let text = array_text(|messages| {
-        for turn in &request.turns {
-            if let Err(error) = turn_messages(messages, turn, thoughts_go_back) {
-                failed = Some(error);
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
-}
-
 fn turn_messages(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) -> Result<(), Error> {
     match turn.role {
         Role::System => said(messages, "system", &turn.parts.iter().collect::<Vec<_>>()),
@@ -162,19 +149,11 @@ fn result(messages: &mut Array<'_>, id: &str, parts: &[Part]) -> Result<(), Erro
     if parts.iter().any(|part| !matches!(part, Part::Text(_))) {
         return Err(refused("messages.content.tool_result.content"));
     }
-    let content = content(&parts.iter().collect::<Vec<_>>())?;
-    messages.object(|o| {
-        o.text("role", "tool").text("tool_call_id", id).raw("content", &content);
-    });
-    Ok(())
+    messages.try_object(|o| content(o.text("role", "tool").text("tool_call_id", id), &parts.iter().collect::<Vec<_>>()))
 }
 
 fn said(messages: &mut Array<'_>, role: &str, parts: &[&Part]) -> Result<(), Error> {
-    let content = content(parts)?;
-    messages.object(|o| {
-        o.text("role", role).raw("content", &content);
-    });
-    Ok(())
+    messages.try_object(|o| content(o.text("role", role), parts))
 }
 
 fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -> Result<(), Error> {
@@ -183,16 +162,20 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
         return Err(refused("messages.content"));
     }
     let refusal: String =
-        parts.iter().filter_map(|p| if let Part::Refusal(text) = p { Some(text.as_str()) } else { None }).collect();
+        parts.iter().filter_map(|p| if let Part::Refusal(text) = p { Some(text.said()) } else { None }).collect();
     let calls: Vec<_> =
         parts.iter().filter_map(|p| if let Part::ToolUse(call) = p { Some(call) } else { None }).collect();
     if texts.is_empty() && refusal.is_empty() && calls.is_empty() {
         // A turn of thoughts only, which OpenAI does not take back.
         return Ok(());
     }
-    let content = if texts.is_empty() { "null".to_owned() } else { content(&texts)? };
-    messages.object(|o| {
-        o.text("role", "assistant").raw("content", &content);
+    messages.try_object(|o| {
+        o.text("role", "assistant");
+        if texts.is_empty() {
+            o.null("content");
+        } else {
+            content(o, &texts)?;
+        }
         if thoughts_go_back {
             let thoughts =
                 parts.iter().filter_map(|p| if let Part::Thinking { text, .. } = p { Some(&**text) } else { None });
@@ -215,31 +198,23 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
                 }
             });
         }
-    });
-    Ok(())
+        Ok(())
+    })
 }
 
 /// One text as it is, nothing as an empty one, anything else as an array of parts.
-fn content(parts: &[&Part]) -> Result<String, Error> {
+fn content(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
     match parts {
-        [] => return Ok("\"\"".to_owned()),
-        [Part::Text(text)] => return Ok(crate::build::quoted(text)),
-        _ => {}
+        [] => _ = o.text("content", ""),
+        [Part::Text(text)] => _ = o.raw("content", text.written()),
+        _ => _ = o.each("content", parts.iter().copied(), part)?,
     }
-    let mut failed = None;
-    let text = array_text(|array| {
-        for part in parts {
-            if let Err(error) = self::part(array, part) {
-                failed = Some(error);
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
+    Ok(())
 }
 
 fn part(array: &mut Array<'_>, part: &Part) -> Result<(), Error> {
     match part {
-        Part::Text(text) => array.object(|o| _ = o.text("type", "text").text("text", text)),
+        Part::Text(text) => array.object(|o| _ = o.text("type", "text").raw("text", text.written())),
         Part::Media(media) => self::media(array, media)?,
         _ => return Err(refused("messages.content")),
     }

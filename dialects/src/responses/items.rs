@@ -105,7 +105,7 @@ pub fn of_request(body: &[u8], seed: &str) -> Result<Vec<String>, Error> {
         return Ok(vec![object_text(|o| message(o, &format!("msg_{seed}_in0"), "\"user\"", raw))]);
     }
     let items = elements("input", raw)?.into_iter().enumerate();
-    items.map(|(place, item)| kept(&item.at, item.raw, &format!("{seed}_in{place}"))).collect()
+    items.map(|(place, item)| kept(&item.path(), item.raw, &format!("{seed}_in{place}"))).collect()
 }
 
 fn kept(at: &str, raw: &str, seed: &str) -> Result<String, Error> {

@@ -2,10 +2,11 @@
 
 use crate::build::object_text;
 use crate::chat::{
-    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
+    Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
+    ToolUse,
 };
 use crate::error::Error;
-use crate::fields::{At, Fields, refused, wrong};
+use crate::fields::{At, Fields, refused};
 use crate::openai::read::{function_tool, schema_format, word_choice};
 use std::collections::HashSet;
 
@@ -53,7 +54,7 @@ const OF_THE_SERVICE: [&str; 12] = [
 /// # Errors
 /// Names the first member that cannot be carried.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
-    let mut top = Fields::of("", body)?;
+    let mut top = At::request(body).fields()?;
     top.ignore(&["model", "max_output_tokens"]);
     // What else can be included is of the vendor's own tools.
     if top.texts("include")?.iter().any(|wanted| wanted == "message.output_text.logprobs") {
@@ -61,7 +62,7 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
     }
     top.ignore(&OF_THE_SERVICE);
     let mut request = Request::default();
-    if let Some(text) = top.text("instructions")? {
+    if let Some(text) = top.carried("instructions")? {
         request.say(Role::System, Part::Text(text));
     }
     input(&mut request, &mut top)?;
@@ -113,8 +114,7 @@ fn tool(request: &mut Request, tool: &At<'_>) -> Result<(), Error> {
                 let mut tool = function(&mut inner)?;
                 inner.leave_rest();
                 tool.name = spaced(Some(&name), tool.name);
-                tool.description =
-                    [about.clone(), tool.description].into_iter().flatten().reduce(|a, b| a + "\n\n" + &b);
+                tool.description = paragraphs([about.clone(), tool.description.map(|own| own.said().into_owned())]);
                 request.tools.push(tool);
             }
         }
@@ -135,8 +135,11 @@ fn custom(fields: &mut Fields<'_>) -> Result<Tool, Error> {
         format.ignore(&["type"]);
         format.leave_rest();
     }
-    let description = [about, rule].into_iter().flatten().reduce(|a, b| a + "\n\n" + &b);
-    Ok(Tool { name, description, schema: Some(ONE_TEXT.to_owned()), strict: None })
+    Ok(Tool { name, description: paragraphs([about, rule]), schema: Some(ONE_TEXT.to_owned()), strict: None })
+}
+
+fn paragraphs(texts: [Option<String>; 2]) -> Option<Text> {
+    texts.into_iter().flatten().reduce(|a, b| a + "\n\n" + &b).map(Text::from)
 }
 
 fn function(fields: &mut Fields<'_>) -> Result<Tool, Error> {
@@ -154,7 +157,7 @@ fn spaced(namespace: Option<&str>, name: String) -> String {
 fn input(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
     let Some(input) = top.value("input") else { return Ok(()) };
     if !input.raw.starts_with('[') {
-        let text = input.text().ok_or_else(|| wrong(&input.at, "a string or an array"))?;
+        let text = input.content()?;
         request.say(Role::User, Part::Text(text));
         return Ok(());
     }
@@ -238,10 +241,7 @@ fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error> {
     match fields.value(name) {
         None => Ok(Vec::new()),
         Some(value) if value.raw.starts_with('[') => value.elements()?.iter().map(part).collect(),
-        Some(value) => {
-            let text = value.text().ok_or_else(|| wrong(&value.at, "a string or an array"))?;
-            Ok(vec![Part::Text(text)])
-        }
+        Some(value) => Ok(vec![Part::Text(value.content()?)]),
     }
 }
 
@@ -250,8 +250,8 @@ fn part(part: &At<'_>) -> Result<Part, Error> {
     // What the vendor's own cache, tools and sampling said beside a text.
     fields.ignore(&["prompt_cache_breakpoint", "annotations", "logprobs"]);
     let part = match fields.need_text("type")?.as_str() {
-        "input_text" | "output_text" | "text" => Part::Text(fields.need_text("text")?),
-        "refusal" => Part::Refusal(fields.need_text("refusal")?),
+        "input_text" | "output_text" | "text" => Part::Text(fields.need_carried("text")?),
+        "refusal" => Part::Refusal(fields.need_carried("refusal")?),
         "input_image" => {
             // How finely an image is looked at is OpenAI's own measure.
             fields.ignore(&["detail"]);
@@ -278,7 +278,7 @@ fn part(part: &At<'_>) -> Result<Part, Error> {
 fn choice(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
     let Some(value) = top.value("tool_choice") else { return Ok(()) };
     if let Some(word) = value.text() {
-        request.choice = Some(word_choice(&word).ok_or_else(|| refused(value.at))?);
+        request.choice = Some(word_choice(&word).ok_or_else(|| refused(value.path()))?);
         return Ok(());
     }
     let mut fields = value.fields()?;

@@ -2,7 +2,7 @@
 //! nothing.
 
 use super::read::REDACTED;
-use crate::build::{Array, Object, array_text, object, quoted};
+use crate::build::{self, Array, Object};
 use crate::chat::{
     Changes, Choice, Format, Head, Kind, Media, Part, Request, Role, Source, Tool, ToolUse, Turn, arguments,
 };
@@ -19,10 +19,8 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
     if !request.stop.is_empty() {
         return Err(refused("stop"));
     }
-    let input = input(request)?;
-    let mut out = Vec::new();
-    object(&mut out, |o| {
-        o.text("model", changes.model).raw("input", &input);
+    build::request(request.bytes, |o| {
+        o.text("model", changes.model).each("input", &request.turns, turn_items)?;
         if let Some(cap) = changes.output_max {
             o.whole("max_output_tokens", cap);
         }
@@ -51,8 +49,8 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
         if let Some(user) = &request.user {
             o.text("user", &short_user(user));
         }
-    });
-    Ok(out)
+        Ok(())
+    })
 }
 
 fn tools(o: &mut Object<'_>, request: &Request) {
@@ -77,7 +75,7 @@ fn tools(o: &mut Object<'_>, request: &Request) {
 fn function(o: &mut Object<'_>, tool: &Tool) {
     o.text("type", "function").text("name", &tool.name);
     if let Some(description) = &tool.description {
-        o.text("description", description);
+        o.raw("description", description.written());
     }
     o.raw("parameters", tool.schema.as_deref().unwrap_or(r#"{"type":"object","properties":{}}"#));
     // Strict is what this API takes where nothing is said.
@@ -108,18 +106,6 @@ fn text(o: &mut Object<'_>, request: &Request) {
     });
 }
 
-fn input(request: &Request) -> Result<String, Error> {
-    let mut failed = None;
-    let text = array_text(|items| {
-        for turn in &request.turns {
-            if let Err(error) = turn_items(items, turn) {
-                failed = Some(error);
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
-}
-
 /// Items of one turn: what is said together is one message, calls and their answers are items of their own.
 fn turn_items(items: &mut Array<'_>, turn: &Turn) -> Result<(), Error> {
     let mut said = Vec::new();
@@ -139,29 +125,28 @@ fn message(items: &mut Array<'_>, role: Role, said: &[&Part]) -> Result<(), Erro
     if said.is_empty() {
         return Ok(());
     }
-    let content = content(said, role)?;
-    items.object(|o| {
-        let role = match role {
-            Role::System => "system",
-            Role::User => "user",
-            Role::Assistant => "assistant",
-        };
-        o.text("type", "message").text("role", role).raw("content", &content);
-    });
-    Ok(())
+    let name = match role {
+        Role::System => "system",
+        Role::User => "user",
+        Role::Assistant => "assistant",
+    };
+    items.try_object(|o| {
+        o.text("type", "message").text("role", name).each("content", said, |array, one| part(array, one, role))
+    })
 }
 
 fn item(items: &mut Array<'_>, part: &Part) -> Result<(), Error> {
     match part {
         Part::ToolUse(call) => items.object(|o| self::call(o, call)),
-        Part::ToolResult { id, parts, .. } => {
-            let output = match parts.as_slice() {
-                [Part::Text(text)] => quoted(text),
-                [] => quoted(""),
-                parts => content(&parts.iter().collect::<Vec<_>>(), Role::User)?,
-            };
-            items.object(|o| _ = o.text("type", "function_call_output").text("call_id", id).raw("output", &output));
-        }
+        Part::ToolResult { id, parts, .. } => items.try_object(|o| {
+            o.text("type", "function_call_output").text("call_id", id);
+            match parts.as_slice() {
+                [Part::Text(text)] => _ = o.raw("output", text.written()),
+                [] => _ = o.text("output", ""),
+                parts => _ = o.each("output", parts, |array, one| self::part(array, one, Role::User))?,
+            }
+            Ok(())
+        })?,
         Part::Thinking { text, signature: Some(signature) } => items.object(|o| thought(o, text, signature)),
         Part::Redacted(data) => items.object(|o| thought(o, "", &format!("{REDACTED}{data}"))),
         // Without their seal OpenAI does not take thoughts back.
@@ -184,25 +169,13 @@ fn thought(o: &mut Object<'_>, text: &str, signature: &str) {
     o.text("encrypted_content", signature);
 }
 
-fn content(parts: &[&Part], role: Role) -> Result<String, Error> {
-    let mut failed = None;
-    let text = array_text(|array| {
-        for part in parts {
-            if let Err(error) = self::part(array, part, role) {
-                failed = Some(error);
-            }
-        }
-    });
-    failed.map_or(Ok(text), Err)
-}
-
 fn part(array: &mut Array<'_>, part: &Part, role: Role) -> Result<(), Error> {
     match part {
         Part::Text(text) => {
             let kind = if role == Role::Assistant { "output_text" } else { "input_text" };
-            array.object(|o| _ = o.text("type", kind).text("text", text));
+            array.object(|o| _ = o.text("type", kind).raw("text", text.written()));
         }
-        Part::Refusal(text) => array.object(|o| _ = o.text("type", "refusal").text("refusal", text)),
+        Part::Refusal(text) => array.object(|o| _ = o.text("type", "refusal").raw("refusal", text.written())),
         Part::Media(media) if role != Role::Assistant => self::media(array, media)?,
         _ => return Err(refused("messages.content")),
     }

@@ -1,6 +1,7 @@
 //! Requests that every dialect has words for come back from each as they were: written out of the hub, and read again.
 
 use super::super::*;
+use crate::chat::Changes;
 use crate::chat::{Caching, Choice, Head, Kind, Media, Part, Request, Role, Sampling, Source, Tool, ToolUse};
 use proptest::prelude::*;
 
@@ -46,11 +47,11 @@ fn request() -> impl Strategy<Value = Request> {
     (prop::option::of(text()), first, prop::collection::vec(exchange(), 0..4), tools, sampling).prop_map(
         |(system, (question, picture), exchanges, tools, (temperature, top_p))| {
             let mut request = Request::default();
-            system.into_iter().for_each(|text| request.say(Role::System, Part::Text(text)));
-            request.say(Role::User, Part::Text(question));
+            system.into_iter().for_each(|text| request.say(Role::System, Part::Text(text.into())));
+            request.say(Role::User, Part::Text(question.into()));
             picture.into_iter().for_each(|picture| request.say(Role::User, picture));
             for (turn, (said, calls, next)) in exchanges.into_iter().enumerate() {
-                request.say(Role::Assistant, Part::Text(said));
+                request.say(Role::Assistant, Part::Text(said.into()));
                 let id = |number: usize| format!("call_{turn}_{number}");
                 for (number, (input, _)) in calls.iter().enumerate() {
                     let (name, input) = (format!("f{number}"), serde_json::json!({ "a": input }).to_string());
@@ -58,13 +59,18 @@ fn request() -> impl Strategy<Value = Request> {
                         .say(Role::Assistant, Part::ToolUse(ToolUse { id: id(number), name, input, signature: None }));
                 }
                 for (number, (_, output)) in calls.into_iter().enumerate() {
-                    let parts = vec![Part::Text(output)];
+                    let parts = vec![Part::Text(output.into())];
                     request.say(Role::User, Part::ToolResult { id: id(number), parts, is_error: false });
                 }
-                request.say(Role::User, Part::Text(next));
+                request.say(Role::User, Part::Text(next.into()));
             }
             let schema = Some(r#"{"type":"object"}"#.to_owned());
-            let tool = |(name, description)| Tool { name, description, schema: schema.clone(), strict: None };
+            let tool = |(name, about): (String, Option<String>)| Tool {
+                name,
+                description: about.map(Into::into),
+                schema: schema.clone(),
+                strict: None,
+            };
             request.tools = tools.into_iter().map(tool).collect();
             request.choice = (!request.tools.is_empty()).then_some(Choice::Any(Vec::new()));
             let part = |tenths: u8| f64::from(tenths) / 10.0;

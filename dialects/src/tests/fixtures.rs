@@ -4,8 +4,10 @@
 use super::super::fuzzing::{Case, NAMES, cases, merged};
 use super::super::*;
 use super::meta;
+use crate::chat::Changes;
 use crate::chat::Keep;
 use crate::sse::{Judge, Scanner};
+use bytes::Bytes;
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::path::Path;

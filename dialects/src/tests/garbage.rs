@@ -2,7 +2,8 @@
 
 use super::super::*;
 use super::{WIRES, tool};
-use crate::chat::Block;
+use crate::chat::{Block, Changes};
+use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -153,6 +154,35 @@ fn deep_json_is_refused_and_not_recursed_into() {
             let _ = Reader::new(wire, "s").answer(text.as_bytes(), &mut Vec::new());
             let _ = read_request(wire, &text);
             let _ = Wire::head(&Route::of(wire), text.as_bytes());
+        }
+    }
+}
+
+#[test]
+fn parts_and_schemas_within_each_other_without_end_overflow_no_stack() {
+    let nested = |open: &str, close: &str| format!("{}{{}}{}", open.repeat(20_000), close.repeat(20_000));
+    let result = nested(r#"{"type":"tool_result","tool_use_id":"a!","content":["#, "]}");
+    let response = nested(r#"{"functionResponse":{"name":"f","parts":["#, "]}}");
+    let chat = |schema: String| {
+        let format = format!(r#"{{"type":"json_schema","json_schema":{{"schema":{schema}}}}}"#);
+        format!(r#""messages":[{{"role":"user","content":"a"}}],"response_format":{format}"#)
+    };
+    for (from, members, is_carried) in [
+        (Wire::Anthropic, format!(r#""max_tokens":9,"messages":[{{"role":"user","content":[{result}]}}]"#), false),
+        (Wire::Gemini, format!(r#""contents":[{{"parts":[{response}]}}]"#), false),
+        (Wire::Chat, chat(nested(r#"{"items":"#, "}")), true),
+        (Wire::Chat, chat(nested(r#"{"anyOf":["#, "]}")), true),
+        (Wire::Chat, chat(nested(r#"{"properties":{"a":"#, "}}")), true),
+    ] {
+        let body = Bytes::from(format!(r#"{{"model":"m",{members}}}"#));
+        let asked = Wire::head(&Route::of(from), &body).unwrap();
+        for to in WIRES {
+            let (profile, caching) = (models::Profile::of(to, None, "claude-x"), chat::Caching::Off);
+            let changes = Changes { model: "m", output_max: Some(9), output_field: "max_tokens", profile, caching };
+            match outgoing(&asked, &body, to, changes) {
+                Ok(_) => assert!(is_carried || to == from, "{from:?} {to:?}"),
+                Err(error) => assert!(!is_carried && error.to_string().contains("nested less deep"), "{error}"),
+            }
         }
     }
 }

@@ -2,7 +2,9 @@
 
 use super::super::*;
 use super::{anthropic, asked, gemini, holds, openai, refused_at, translated, with};
+use crate::chat::Changes;
 use crate::chat::Usage;
+use bytes::Bytes;
 use serde_json::{Value, json};
 
 #[test]

@@ -1,0 +1,75 @@
+//! Where the longer values of a JSON text end. One pass finds them all, so that whoever reads it level by level goes through no byte again.
+
+use super::Cursor;
+
+/// A shorter value is gone through as quickly as it is looked up.
+const BYTES_MIN: usize = 48;
+
+/// No dialect has its texts deeper, and this bounds what is kept of a text that is nested without end.
+const DEPTH_MAX: usize = 10;
+
+/// The addresses of values in their order, each with its length.
+#[derive(Debug, Default)]
+pub(crate) struct Ends(Vec<(usize, usize)>);
+
+impl Ends {
+    /// Those of a text, for as long as that stays where it is; none of one that is no JSON.
+    pub(crate) fn of(text: &str) -> Self {
+        let mut ends = Self::default();
+        ends.note(&mut Cursor::new(text), DEPTH_MAX).map_or_else(Self::default, |()| ends)
+    }
+
+    /// The length of the value that these bytes of the text begin with, if it is known.
+    pub(super) fn length(&self, rest: &[u8]) -> Option<usize> {
+        let place = self.0.binary_search_by_key(&rest.as_ptr().addr(), |(start, _)| *start).ok()?;
+        Some(self.0[place].1)
+    }
+
+    fn note(&mut self, cursor: &mut Cursor<'_>, depth: usize) -> Option<()> {
+        let first = cursor.peek()?;
+        let (start, place) = (cursor.rest().as_ptr().addr(), self.0.len());
+        self.0.push((start, 0));
+        match first {
+            b'"' => cursor.string().map(drop)?,
+            b'{' if depth > 0 => cursor.object(|cursor, _| self.note(cursor, depth - 1))?,
+            b'[' if depth > 0 => cursor.array(|cursor| self.note(cursor, depth - 1))?,
+            _ => cursor.value().map(drop)?,
+        }
+        match cursor.rest().as_ptr().addr() - start {
+            ..BYTES_MIN => self.0.truncate(place),
+            length => self.0[place].1 = length,
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json::elements;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    fn lists() -> impl Strategy<Value = String> {
+        let text = (0..80usize).prop_map(|length| format!("\"\\\"]{}\"", "é".repeat(length)));
+        prop_oneof![Just("-1.5".to_owned()), text].prop_recursive(DEPTH_MAX as u32 + 4, 64, 3, |inner| {
+            let list = prop::collection::vec(inner.clone(), 0..4).prop_map(|all| format!("[ {}]", all.join(" ,\n")));
+            prop_oneof![4 => list, 1 => inner.prop_map(|one| format!("{{\"a\" : {one} }}"))]
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(60), ..ProptestConfig::default() })]
+
+        #[test]
+        fn values_end_where_they_do_without_them(text in lists()) {
+            let (ends, mut open) = (Ends::of(&text), vec![text.as_str()]);
+            prop_assert_eq!(ends.length(text.as_bytes()), Some(text.len()).filter(|length| *length >= BYTES_MIN));
+            while let Some(raw) = open.pop() {
+                let found = elements(raw, &ends);
+                prop_assert_eq!(&found, &elements(raw, &Ends::default()));
+                open.extend(found.into_iter().flatten());
+            }
+        }
+    }
+}
