@@ -127,8 +127,8 @@ impl<'a> Placer<'a> {
         let (mut free, mut full) = (None, None);
         for (&id, replica) in allowed {
             let to_read = need.prompt_tokens - replica.row.cached(need);
-            // New conversations even the replicas out, since moving them costs least.
-            let lead = if need.continues { 0 } else { replica.lead / 2 };
+            // Conversations that are new to a replica even them out, since moving these costs least.
+            let lead = if need.continues && to_read * 2 < need.prompt_tokens { 0 } else { replica.lead / 2 };
             let cost = (to_read.saturating_add(replica.room.running * RUNNING_TOKENS + lead), id, to_read);
             let best = if replica.room.takes(need.tokens()) { &mut free } else { &mut full };
             *best = Some(best.map_or(cost, |known: (u64, ReplicaId, u64)| known.min(cost)));

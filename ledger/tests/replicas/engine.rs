@@ -107,6 +107,15 @@ impl Engine {
         ((self.running.len() + self.waiting.len()) as u64, self.waiting.len() as u64)
     }
 
+    /// How much of a prompt it would not have to read now.
+    pub(crate) fn knows(&self, turn: &Turn) -> u64 {
+        let cached = |text| self.cache.iter().find(|(known, _)| *known == text).map_or(0, |(_, tokens)| *tokens);
+        match if self.systems.contains_key(&turn.system) { SYSTEM_TOKENS } else { cached(Text::System(turn.system)) } {
+            SYSTEM_TOKENS => (SYSTEM_TOKENS + cached(Text::Conversation(turn.conversation))).min(turn.prompt_tokens),
+            part => part,
+        }
+    }
+
     /// What its metrics say.
     pub(crate) fn reading(&self) -> Reading {
         Reading {

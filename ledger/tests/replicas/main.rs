@@ -42,20 +42,21 @@ fn ms(sorted_us: &[u64], percent: usize) -> u64 {
 /// Runs these routers and the ledger, and prints a line for each.
 fn side_by_side(what: &str, setup: Setup, others: &[Router]) -> (Figures, Vec<Figures>) {
     let mut table = format!(
-        "\n{what}, seed {}\nrouter       first token p50/p99 ms  urgent p50/p99 ms  hits (best)  tokens/s  uneven  own queue  KV used  preempted\n",
+        "\n{what}, seed {}\nrouter       first token p50/p99 ms  urgent p50/p99 ms  hits (choice, best) tokens/s  uneven  own queue  KV used  preempted\n",
         setup.seed
     );
     let mut all = Vec::new();
     for &router in others.iter().chain(&[Router::Ledger]) {
         let one = run(setup, router);
         table += &format!(
-            "{:12} {:>13} {:>8} {:>10} {:>7} {:>5.1} ({:.1}) {:>9.0} {:>6.1}% {:>10.2} {:>7.1}%  {} of {}\n",
+            "{:12} {:>13} {:>8} {:>10} {:>7} {:>5.1} ({:.1}, {:.1}) {:>9.0} {:>6.1}% {:>10.2} {:>7.1}%  {} of {}\n",
             format!("{router:?}"),
             ms(&one.first_us, 50),
             ms(&one.first_us, 99),
             ms(&one.urgent_us, 50),
             ms(&one.urgent_us, 99),
             one.hits * 100.0,
+            one.best_choice_hits * 100.0,
             one.best_hits * 100.0,
             one.tokens_per_sec,
             one.uneven * 100.0,
@@ -109,10 +110,11 @@ fn slots_that_an_engine_does_not_name_are_learned_from_its_queue() {
 }
 
 #[test]
-fn where_memory_is_short_no_tokens_are_lost_either() {
-    for setup in setups(LITTLE_MEMORY, 320) {
-        let (ours, others) = side_by_side("320 users, little memory", setup, &OTHERS);
+fn where_memory_is_short_no_tokens_are_lost_either_and_what_caches_still_have_is_found() {
+    for setup in [160, 190, 320].into_iter().flat_map(|users| setups(LITTLE_MEMORY, users)) {
+        let (ours, others) = side_by_side(&format!("{} users, little memory", setup.users), setup, &OTHERS);
         assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98 && ours.own_queue < 1.0);
+        assert!(ours.uneven <= 0.1 && ours.hits >= ours.best_choice_hits * 0.9, "{} {}", ours.uneven, ours.hits);
     }
 }
 
@@ -130,19 +132,18 @@ fn with_a_kill_at_nine_tenths_of_memory_at_most_one_request_in_a_thousand_is_pre
 
 #[test]
 fn long_answers_of_models_that_reason_are_hardly_preempted_either() {
-    let (mut preempted, mut requests) = (0, 0);
     for setup in setups(Size { kv_tokens: 400_000, ..LITTLE_MEMORY }, 320) {
-        let setup = Setup { output_times: 6, lasts_us: 900 * SECOND_US, ..setup };
+        // So few and so unlike answers take an hour for chance to move the tokens of a second by less than a percent.
+        let setup = Setup { output_times: 6, lasts_us: 3_600 * SECOND_US, ..setup };
         let (ours, others) = side_by_side(
             "320 users, little memory, answers six times as long",
             setup,
             &[Router::Hash, Router::LeastBusy],
         );
-        (preempted, requests) = (preempted + ours.preempted, requests + ours.requests);
         // The others fill all memory, at the price of preempting one request in six.
-        assert!(ours.kv_used >= 0.9 && ours.tokens_per_sec >= most_tokens(&others) * 0.97);
+        assert!(ours.kv_used >= 0.9 && ours.tokens_per_sec >= most_tokens(&others) * 0.98);
+        assert!(ours.preempted * 1_000 <= ours.requests && ours.uneven <= 0.1);
     }
-    assert!(preempted * 1_000 <= requests, "{preempted} of {requests}");
 }
 
 #[test]

@@ -54,7 +54,9 @@ pub(crate) struct Figures {
     pub(crate) urgent_us: Vec<u64>,
     pub(crate) team_us: Vec<u64>,
     pub(crate) hits: f64,
+    /// With caches that forget nothing; and with these, had each request gone at its time to the one that knew most of it, full or not.
     pub(crate) best_hits: f64,
+    pub(crate) best_choice_hits: f64,
     pub(crate) tokens_per_sec: f64,
     /// How far the replica that is furthest from the mean is, in tokens written.
     pub(crate) uneven: f64,
@@ -92,6 +94,8 @@ struct World {
     figures: Figures,
     /// Tokens of prompts: cached, known, all.
     prompts: [u64; 3],
+    /// Of those that were sent: what the best engine knew, all.
+    sent_prompts: [u64; 2],
 }
 
 pub(crate) fn run(setup: Setup, router: Router) -> Figures {
@@ -119,6 +123,7 @@ pub(crate) fn run(setup: Setup, router: Router) -> Figures {
     let written: Vec<f64> =
         world.engines.iter().zip(before).map(|(engine, before)| (engine.written - before) as f64).collect();
     let (all, [cached, known, prompts]) = (written.iter().sum::<f64>(), world.prompts);
+    let best_choice_hits = world.sent_prompts[0] as f64 / world.sent_prompts[1] as f64;
     let mut figures = std::mem::take(&mut world.figures);
     world.drain();
     figures.first_us.sort_unstable();
@@ -126,6 +131,7 @@ pub(crate) fn run(setup: Setup, router: Router) -> Figures {
     Figures {
         hits: cached as f64 / prompts as f64,
         best_hits: known as f64 / prompts as f64,
+        best_choice_hits,
         tokens_per_sec: all * 1e6 / (setup.lasts_us - WARM_US) as f64,
         uneven: written.iter().map(|one| (one * REPLICAS as f64 / all - 1.0).abs()).fold(0.0, f64::max),
         kv_used: figures.kv_used / samples,
@@ -161,6 +167,7 @@ impl World {
             checks: Vec::new(),
             figures: Figures::default(),
             prompts: [0; 3],
+            sent_prompts: [0; 2],
         };
         (0..setup.users).for_each(|user| world.think(user));
         world
@@ -252,6 +259,10 @@ impl World {
 
     fn send(&mut self, user: usize, replica: usize, ticket: Option<Ticket>) {
         let turn = self.turn(user);
+        if self.group.now_us > WARM_US {
+            self.sent_prompts[0] += self.engines.iter().map(|engine| engine.knows(&turn)).max().unwrap();
+            self.sent_prompts[1] += turn.prompt_tokens;
+        }
         self.engines[replica].send(user, turn, self.router == Router::TargetFirst);
         self.users[user].at = Some((replica, ticket));
         self.figures.most_at_once = self.figures.most_at_once.max(self.engines[replica].requests().0);

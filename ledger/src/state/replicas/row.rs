@@ -15,6 +15,10 @@ const FIRST_SLOTS: u64 = 32;
 /// So many requests may stand in an engine's own queue before it gets fewer.
 const OWN_QUEUE: u64 = 2;
 
+/// Nobody knows which request ends next. However many run, together they write one usual answer between two ends on average, and so many before one
+/// end in e^5, about 150. Room for these is kept free; most such times find more, since no prompt fitted into the rest.
+const LATE_ANSWERS: u64 = 5;
+
 /// From a grant until the engine has its request.
 const ARRIVAL_US: u64 = 20_000;
 
@@ -252,12 +256,13 @@ impl ReplicaRow {
         let used = used + seen.iter().map(|one| unread(one)).sum::<u64>();
         let progress = |one: &Placement| {
             let written = usual.written_in(began.0 - one.since.0).min(u64::from(u32::MAX));
-            // One that is longer than usual does not end at once either.
-            (one.output_tokens.saturating_sub(written).max(one.output_tokens / 4), one.prompt_tokens + written)
+            (one.output_tokens.saturating_sub(written), one.prompt_tokens + written)
         };
         let mut lives: Vec<(u64, u64)> = seen.iter().map(|one| progress(one)).collect();
         let expected: u64 = lives.iter().map(|(left, size)| left + size).sum();
-        let needed = used + growth(&mut lives, used);
+        let answers: u64 = seen.iter().map(|one| one.output_tokens).sum();
+        let until_an_end = part(answers, LATE_ANSWERS, seen.len() as u64).min(answers / 4);
+        let needed = used + growth(&mut lives, used).max(until_an_end);
         for one in seen {
             let (left, size) = progress(one);
             one.held_tokens = part(left + size, needed.min(expected), expected);
