@@ -46,7 +46,7 @@ pub struct Setup {
     pub calendar: Calendar,
     /// Node and leader talk only so often, and less often while many wait, since their messages are most of the work; 0: as often as they do.
     pub step_us: u64,
-    /// What is made of the answers that are guessed.
+    /// What is made of all that is not known exactly.
     pub guesses: Guesses,
 }
 

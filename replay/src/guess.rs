@@ -13,6 +13,9 @@ const KEPT_LATELY: f64 = 0.995;
 /// By how much guessed answers may be off, all in one direction. On the Azure trace of 2023 their sum is 2 % off as a rule.
 const LEEWAY: f64 = 0.05;
 
+/// Calls take as long again within one part in so many. Where permits run out, that moves the waits of a key that just gets its share by a fifth.
+const TIME_PARTS: u64 = 200;
+
 /// Prompts fall into so many classes by their size, four for each doubling; a class says little until it has so many calls.
 const CLASSES: usize = 96;
 const CLASS_CALLS: f64 = 2.0;
@@ -68,15 +71,15 @@ pub struct Leeway {
     pub took_us: u64,
 }
 
-/// What a run makes of guesses.
+/// What a run makes of all that it does not know exactly: answers that are guessed, and how long permits are taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guesses {
     /// It takes them as they are.
     #[default]
     Likely,
-    /// Each answer is shorter by its leeway.
+    /// Each answer is shorter by its leeway, each call a little quicker, and the leader twice as quick.
     Shorter,
-    /// Each is longer.
+    /// Each is longer, and slower.
     Longer,
 }
 
@@ -94,7 +97,16 @@ impl Guesses {
             cost_nano_usd: moved(used.cost_nano_usd, leeway.cost_nano_usd),
             ..used
         };
-        (used, moved(took_us, leeway.took_us))
+        (used, moved(took_us, leeway.took_us + took_us / TIME_PARTS))
+    }
+
+    /// How long a round of the leader takes. Under other limits it has other work than when it was seen.
+    pub(crate) fn round_us(self, seen_us: u64) -> u64 {
+        match self {
+            Self::Likely => seen_us,
+            Self::Shorter => seen_us / 2,
+            Self::Longer => seen_us * 2,
+        }
     }
 }
 

@@ -103,7 +103,7 @@ impl Run {
 
     /// Has the next requests ask; their parties must be known.
     pub fn take(&mut self, batch: &Batch) {
-        self.group.round_us = batch.round_us;
+        self.group.round_us = self.group.setup.guesses.round_us(batch.round_us);
         for arrival in &batch.arrivals {
             while self.step(arrival.at_us) {}
             self.group.now_us = self.group.now_us.max(arrival.at_us);
@@ -246,6 +246,9 @@ impl Run {
             tally.guessed += u64::from(arrival.leeway.is_some());
             if arrival.is_first {
                 tally.serve(wait_us);
+                let (permits, ..) =
+                    if was_queued { self.group.holder.holds(self.seats[arrival.stream].pool) } else { (0, 0, 0) };
+                tally.met_permits += u64::from(permits > 0);
             }
         }
         let limit = if was_queued && arrival.is_inside { self.tightest(one, None) } else { None };
@@ -265,7 +268,9 @@ impl Run {
 
     fn refuse(&mut self, one: &Try, limit: Option<(LimitOf, Dimension)>) {
         if one.arrival.is_inside && one.arrival.is_first {
-            self.tallies[one.arrival.stream].refuse();
+            let tally = &mut self.tallies[one.arrival.stream];
+            tally.refuse();
+            tally.met_permits += u64::from(matches!(limit, Some((_, Dimension::Concurrent))));
             if let (Some(bindings), Some(limit)) = (&mut self.bindings, limit) {
                 bindings.bound(limit, None, self.group.state.windows().day);
             }

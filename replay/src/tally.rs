@@ -18,6 +18,8 @@ pub struct Tally {
     pub wait_us: u64,
     /// Those that were served with an answer that is guessed.
     pub guessed: u64,
+    /// Those that waited under a limit of requests in flight, or were refused by one.
+    pub met_permits: u64,
     /// Tokens that were charged.
     pub tokens: u64,
     /// What they cost.
@@ -55,6 +57,7 @@ impl Tally {
         self.refused += other.refused;
         self.waited += other.waited;
         self.guessed += other.guessed;
+        self.met_permits += other.met_permits;
         self.wait_us = self.wait_us.saturating_add(other.wait_us);
         self.tokens = self.tokens.saturating_add(other.tokens);
         self.cost_nano_usd = self.cost_nano_usd.saturating_add(other.cost_nano_usd);

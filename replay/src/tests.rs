@@ -269,6 +269,17 @@ fn a_key_that_is_refused_for_long_follows_what_others_show_of_that_time() {
 }
 
 #[test]
+fn where_permits_just_do_the_waits_are_a_range_though_no_answer_is_guessed() {
+    let [short, likely, long] = [Guesses::Shorter, Guesses::Likely, Guesses::Longer].map(|guesses| {
+        let arrivals = steady(0, SECOND_US / 10, 2_000);
+        run(Setup { guesses, ..setup() }, vec![party(1, 5, concurrent(10))], arrivals).tallies.remove(0)
+    });
+    assert!(likely.guessed == 0 && likely.met_permits == likely.waited && likely.waited > 1_000, "{likely:?}");
+    let medians = [short, likely, long].map(|tally| tally.wait_us_of(50));
+    assert!(medians[0] * 2 < medians[1] && medians[1] * 2 < medians[2], "{medians:?}");
+}
+
+#[test]
 fn steps_hold_nobody_up_where_more_come_in_one_than_an_entry_takes() {
     let quotas = Quotas::default().with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(1 << 40)));
     // Ten thousand a second for 15 s, of which nine thousand may pass.

@@ -74,7 +74,7 @@ pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Reque
     let open: Vec<String> = named.iter().filter(|(_, key)| !key.is_close()).map(|(name, _)| name.clone()).collect();
     if !open.is_empty() {
         notes.push(format!(
-            "For {} it cannot tell closely: much depends on answers that are guessed, or on a few requests more or less that wait long.",
+            "For {} it cannot tell closely: much depends on answers that are guessed, on how soon a free place is taken again, or on a few requests more or less that wait long.",
             listed(&open, 5)
         ));
     }

@@ -41,7 +41,7 @@ pub(crate) struct Scenario {
     pub(crate) rules: BTreeMap<Arc<str>, Option<TimeRule>>,
     /// Values that rules by time leave as they are.
     pub(crate) kept: BTreeSet<(TimedSubject, TimedKind)>,
-    /// What is made of answers that are guessed.
+    /// What is made of all that is not known exactly.
     pub(crate) guesses: Guesses,
     /// Whether it is noted what each limit does.
     pub(crate) is_watched: bool,

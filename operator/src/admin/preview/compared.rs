@@ -30,7 +30,7 @@ pub(in crate::admin) struct Compared {
     pub(in crate::admin) happened: Tally,
     pub(in crate::admin) today: Tally,
     pub(in crate::admin) changed: Tally,
-    /// The same with guessed answers at their shortest and at their longest, where that was tried.
+    /// The same with all that is not known exactly at its shortest and at its longest, where that was tried.
     pub(super) at_extremes: Option<[Tally; 2]>,
     /// By how much steps may move a wait.
     step_us: u64,
@@ -83,9 +83,10 @@ impl Compared {
             && real_us.abs_diff(real_us.clamp(least_us, most_us)) <= slack_us
     }
 
-    /// Whether so many are served with guessed answers under the changed limits that the error of those may show.
+    /// Whether so many are served with guessed answers under the changed limits, or depend on how long permits are taken, that an error
+    /// of those may show.
     pub(super) fn leans_on_guesses(&self) -> bool {
-        self.changed.guessed * GUESSED_OF >= self.changed.requests.max(1)
+        self.changed.guessed.max(self.changed.met_permits) * GUESSED_OF >= self.changed.requests.max(1)
     }
 
     /// Whether refusals and the median wait under the changed limits are known as closely as a replay is confirmed.
