@@ -216,6 +216,13 @@ impl Group {
         self.state.apply(at, &Entry { proposer_term: TERM, stamp: self.clock.stamp(self.boot()), ops })
     }
 
+    /// Commits these, if there are any.
+    pub(crate) fn tell(&mut self, ops: Vec<Op>) {
+        if !ops.is_empty() {
+            self.apply(ops);
+        }
+    }
+
     fn change_rules(&mut self, change: TimeRuleChange) {
         self.apply(vec![Op::TimeRules { change, by: "".into() }]);
     }

@@ -5,6 +5,7 @@
 
 mod arrivals;
 mod bindings;
+mod far_quotas;
 mod group;
 mod guess;
 mod party;

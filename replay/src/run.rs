@@ -2,6 +2,7 @@
 
 use crate::arrivals::{Arrival, Batch};
 use crate::bindings::Bindings;
+use crate::far_quotas::FarQuotas;
 use crate::group::{Group, Setup};
 use crate::party::{KeyPriority, Party, UsedBefore};
 use crate::tally::Tally;
@@ -9,6 +10,7 @@ use ledger::entry::{Op, Request};
 use ledger::holder::{Decision, Ticket, WaitId, WaitOutcome};
 use ledger::model::{Dimension, PoolId, Priority, QuotaKind, QuotaUnit, Scope, Spend, Tenants};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use store::usage::decisions::{LimitMet, LimitOf};
 
 /// How soon a request looks again whether those that run have left enough of a quota.
@@ -19,6 +21,7 @@ const LOOK_AGAIN_US: u64 = 50_000;
 pub struct Run {
     group: Group,
     seats: Vec<Seat>,
+    far: FarQuotas,
     waiting: BTreeMap<WaitId, Box<Try>>,
     /// How many wait, by node, pool and priority.
     depths: BTreeMap<(u64, PoolId, u8), usize>,
@@ -38,13 +41,15 @@ pub struct Replayed {
     pub bindings: Option<Bindings>,
 }
 
-/// A party, as it stands while some version of the rules by time is in force.
+/// A party, as it stands while some version of the rules by time is in force, and so many tenants were handed over to the ledger.
 #[derive(Debug)]
 struct Seat {
     party: Party,
     pool: PoolId,
-    rules_version: Option<u64>,
+    versions: Option<(u64, u64)>,
     tenants: Tenants,
+    /// The places of its other tenants among the [`FarQuotas`].
+    far: Rc<[usize]>,
     priority: Option<KeyPriority>,
 }
 
@@ -57,14 +62,25 @@ struct Try {
     priority: u8,
     /// Whether it has waited for what others hold of a quota.
     was_held_up: bool,
+    /// The tenants that it has asked without.
+    far: Option<Rc<[usize]>>,
     /// The end of its wait among the timers.
     timer: (u64, u64),
 }
 
 #[derive(Debug)]
+struct Call {
+    ticket: Ticket,
+    used: Spend,
+    stream: usize,
+    /// What it holds of quotas that are far from their end.
+    far: Option<(Rc<[usize]>, Spend)>,
+}
+
+#[derive(Debug)]
 enum Timer {
     /// A call of a stream ends.
-    End(Box<(Ticket, Spend, usize)>),
+    End(Box<Call>),
     /// A request has waited as long as it may.
     Timeout(WaitId),
     /// A request looks at a quota again.
@@ -77,6 +93,7 @@ impl Run {
         Self {
             group: Group::new(setup, begins_us),
             seats: Vec::new(),
+            far: FarQuotas::default(),
             waiting: BTreeMap::new(),
             depths: BTreeMap::new(),
             timers: BTreeMap::new(),
@@ -90,14 +107,26 @@ impl Run {
     pub fn add(&mut self, party: Party) {
         let pool = self.group.pool(&party.pool, party.pool_limits);
         party.tenants.iter().for_each(|own| self.group.introduce(own));
-        for &UsedBefore { limits, kind, window, used } in &party.used_before {
+        let is_timed = |scope| self.group.state.time_rules().limits_of(scope).is_some();
+        for own in party.tenants.iter().filter(|own| self.group.setup.step_us > 0 && !is_timed(own.scope)) {
+            self.far.add(own);
+        }
+        for before @ &UsedBefore { limits, kind, window, used } in &party.used_before {
             if limits.windows(self.group.state.windows()).of(kind) == window {
+                self.far.note_before(before);
                 let delta = i64::try_from(used).unwrap_or(i64::MAX);
                 self.group.apply(vec![Op::AdjustQuota { limits, kind, delta, by: "".into() }]);
             }
         }
         self.bindings.iter_mut().for_each(|bindings| bindings.add(&party, pool));
-        self.seats.push(Seat { party, pool, rules_version: None, tenants: Tenants::default(), priority: None });
+        self.seats.push(Seat {
+            party,
+            pool,
+            versions: None,
+            tenants: Tenants::default(),
+            far: Rc::default(),
+            priority: None,
+        });
         self.tallies.push(Tally::default());
     }
 
@@ -108,7 +137,7 @@ impl Run {
             while self.step(arrival.at_us) {}
             self.group.now_us = self.group.now_us.max(arrival.at_us);
             let spend = arrival.size.reserved.into();
-            self.ask(Try { arrival: *arrival, spend, priority: 0, was_held_up: false, timer: (0, 0) });
+            self.ask(Try { arrival: *arrival, spend, priority: 0, was_held_up: false, far: None, timer: (0, 0) });
         }
     }
 
@@ -131,7 +160,8 @@ impl Run {
         }
         match self.timers.pop_first().map(|(_, timer)| timer) {
             Some(Timer::End(call)) => {
-                let (ticket, used, stream) = *call;
+                let Call { ticket, used, stream, far } = *call;
+                far.into_iter().for_each(|(far, worst)| self.far.hold(&far, worst, u64::saturating_sub));
                 self.group.holder.settle(ticket, used);
                 self.bindings.iter_mut().for_each(|bindings| bindings.ended(stream, self.group.now_us));
             }
@@ -149,7 +179,12 @@ impl Run {
     fn ask(&mut self, mut one: Try) {
         let (arrival, last) = (&one.arrival, self.group.setup.order.levels.saturating_sub(1));
         let seat = &mut self.seats[arrival.stream];
-        seat.follow(&self.group);
+        seat.follow(&self.group, &self.far);
+        if arrival.is_inside && !seat.far.is_empty() {
+            self.group.tell(self.far.hand_over_near(&seat.far, one.spend, self.group.state.windows()));
+            seat.follow(&self.group, &self.far);
+        }
+        one.far = (arrival.is_inside && !seat.far.is_empty()).then(|| seat.far.clone());
         one.priority = match Priority(arrival.priority) {
             Priority::GAPS => arrival.priority,
             _ => seat.priority.map_or(arrival.priority, |key| key.of(arrival.chosen_priority)).min(last),
@@ -181,6 +216,7 @@ impl Run {
             return self.refuse_for_pool(&one, None);
         }
         *depth += 1;
+        one.far.iter().for_each(|far| self.far.hold(far, one.spend, u64::saturating_add));
         one.timer = self.set(one.arrival.at_us.saturating_add(one.arrival.wait_us_max), Timer::Timeout(id));
         self.bindings.iter_mut().for_each(|bindings| bindings.waits(one.arrival.stream, self.group.now_us));
         self.waiting.insert(id, Box::new(one));
@@ -191,6 +227,7 @@ impl Run {
         let one = self.waiting.remove(&id)?;
         self.group.waiting = self.waiting.len();
         self.timers.remove(&one.timer);
+        one.far.iter().for_each(|far| self.far.hold(far, one.spend, u64::saturating_sub));
         let place = (one.arrival.node, self.seats[one.arrival.stream].pool, one.priority);
         self.depths.entry(place).and_modify(|depth| *depth -= 1);
         self.bindings.iter_mut().for_each(|bindings| bindings.waits_no_more(one.arrival.stream));
@@ -259,7 +296,12 @@ impl Run {
         }
         // The leader hears of its end half a step late, on average.
         let took_us = took_us.saturating_sub(self.group.step_us() / 2);
-        self.set(now_us.saturating_add(took_us), Timer::End(Box::new((ticket, used, arrival.stream))));
+        if let Some(far) = &one.far {
+            self.far.hold(far, one.spend, u64::saturating_add);
+            self.group.tell(self.far.charge(far, used, self.group.state.windows()));
+        }
+        let call = Call { ticket, used, stream: arrival.stream, far: one.far.clone().map(|far| (far, one.spend)) };
+        self.set(now_us.saturating_add(took_us), Timer::End(Box::new(call)));
     }
 
     fn refuse_for_pool(&mut self, one: &Try, dimension: Option<Dimension>) {
@@ -292,12 +334,15 @@ impl Run {
 }
 
 impl Seat {
-    /// Takes over what rules by time make of its limits, when they have changed.
-    fn follow(&mut self, group: &Group) {
+    /// Takes over what rules by time make of its limits, and which of these the ledger has, when that has changed.
+    fn follow(&mut self, group: &Group, far: &FarQuotas) {
         let rules = group.state.time_rules();
-        if self.rules_version.replace(rules.version()) != Some(rules.version()) {
+        let versions = (rules.version(), far.handed_over);
+        if self.versions.replace(versions) != Some(versions) {
             let in_force = self.party.tenants.iter().map(|own| rules.limits_of(own.scope).unwrap_or(*own));
-            self.tenants = in_force.filter(|limits| !limits.is_unlimited()).collect();
+            let limited = in_force.filter(|limits| !limits.is_unlimited());
+            self.far = limited.clone().filter_map(|limits| far.place(limits.scope)).collect();
+            self.tenants = limited.filter(|limits| far.place(limits.scope).is_none()).collect();
             self.priority = self.party.priority.map(|priority| priority.under(rules, self.party.key));
         }
     }

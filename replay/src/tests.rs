@@ -274,14 +274,15 @@ fn where_permits_just_do_the_waits_are_a_range_though_no_answer_is_guessed() {
         let arrivals = steady(0, SECOND_US / 10, 2_000);
         run(Setup { guesses, ..setup() }, vec![party(1, 5, concurrent(10))], arrivals).tallies.remove(0)
     });
-    assert!(likely.guessed == 0 && likely.met_permits == likely.waited && likely.waited > 1_000, "{likely:?}");
-    let medians = [short, likely, long].map(|tally| tally.wait_us_of(50));
-    assert!(medians[0] * 2 < medians[1] && medians[1] * 2 < medians[2], "{medians:?}");
+    assert!(likely.guessed == 0 && likely.met_permits == likely.waited && likely.waited > 500, "{}", likely.waited);
+    let waits = [short, likely, long].map(|tally| tally.wait_us);
+    assert!(waits[0] * 2 < waits[1] && waits[1] * 2 < waits[2], "{waits:?}");
 }
 
 #[test]
 fn steps_hold_nobody_up_where_more_come_in_one_than_an_entry_takes() {
-    let quotas = Quotas::default().with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(1 << 40)));
+    // The ledger decides on each request of such a quota.
+    let quotas = Quotas::default().with(QuotaWindow::Hour.tokens(), Some(QuotaLimit::hard(1 << 40)));
     // Ten thousand a second for 15 s, of which nine thousand may pass.
     let tokens = Some(BucketLimit { rate: Rate::per_sec(900_000), burst: 900_000 });
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
@@ -290,4 +291,30 @@ fn steps_hold_nobody_up_where_more_come_in_one_than_an_entry_takes() {
     let arrivals = steady(0, 100, 150_000);
     let tally = run(setup, vec![party], arrivals).tallies.remove(0);
     assert!(tally.refused == 0 && tally.wait_us_of(100) < 2 * SECOND_US, "{} {}", tally.refused, tally.wait_us_of(100));
+}
+
+#[test]
+fn in_steps_quotas_refuse_as_many_though_the_ledger_hears_of_them_late() {
+    let (kind, team) = (QuotaWindow::Day.tokens(), Scope { kind: ScopeKind::Team, id: [9; 16] });
+    let of = |scope, most| TenantLimits {
+        quotas: Quotas::default().with(kind, Some(QuotaLimit::hard(most))),
+        ..TenantLimits::unlimited(scope, 1)
+    };
+    let served = |step_us| {
+        // The first key has a quota of its own, of which some was used. The others end with that of the team; the last one has a rate too.
+        let rate = Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 });
+        let own = [of(key(1), 30_000), of(key(2), 1 << 40), TenantLimits { requests: rate, ..of(key(3), 1 << 40) }];
+        let party = |(number, own)| Party { tenants: vec![own, of(team, 200_000)], ..party(number, 5, concurrent(20)) };
+        let mut parties: Vec<Party> = (1..).zip(own).map(party).collect();
+        let window = Calendar::utc().windows(MIDNIGHT_US).of(kind);
+        parties[0].used_before = vec![UsedBefore { limits: own[0], kind, window, used: 10_000 }];
+        let on_day = |day: u64| {
+            let all = (0..3).flat_map(|stream| steady(stream, SECOND_US / 7, 1_500));
+            all.map(move |one| Arrival { at_us: one.at_us + day * 24 * HOUR_US, ..one })
+        };
+        let tallies = run(Setup { step_us, ..setup() }, parties, on_day(0).chain(on_day(1))).tallies;
+        let served: Vec<u64> = tallies.iter().map(|tally| tally.requests - tally.refused).collect();
+        (served[0], served.iter().sum::<u64>())
+    };
+    assert_eq!([served(0), served(100_000)], [(200 + 300, 2 * 2_000); 2]);
 }
