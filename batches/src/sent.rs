@@ -1,7 +1,7 @@
 //! Which lines are called for. The database knows that before the call, so that a dead node's lost calls can be told from lines that only waited
 //! there. Lines that start together share a commit.
 
-use crate::work::Work;
+use store::batches::{BatchStore, Id};
 use tokio::sync::{mpsc, oneshot};
 
 /// Lines of one commit.
@@ -30,14 +30,13 @@ impl Notes {
 }
 
 /// Brings notes to the database, in their order.
-pub(crate) async fn write(work: &Work, mut notes: mpsc::UnboundedReceiver<Note>) {
+pub(crate) async fn write(store: &BatchStore, (batch, worker): (Id, u64), mut notes: mpsc::UnboundedReceiver<Note>) {
     let mut taken = Vec::new();
     while notes.recv_many(&mut taken, TOGETHER).await > 0 {
         for alike in taken.chunk_by_mut(|one, next| one.1.is_some() == next.1.is_some()) {
             let (lines, is_sent): (Vec<u64>, bool) = (alike.iter().map(|note| note.0).collect(), alike[0].1.is_some());
             // The worker's turns say that the database is down.
-            let noted =
-                work.shared.store.note_sent(work.batch.id, work.number, &lines, is_sent).await.unwrap_or_default();
+            let noted = store.note_sent(batch, worker, &lines, is_sent).await.unwrap_or_default();
             for done in alike.iter_mut().filter(|note| noted.contains(&note.0)).filter_map(|note| note.1.take()) {
                 let _ = done.send(());
             }

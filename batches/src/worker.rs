@@ -28,7 +28,8 @@ const LATEST: Duration = Duration::from_millis(700);
 pub(crate) async fn run(shared: Arc<Shared>, batch: Batch, leaving: CancellationToken) {
     let (notes, noted) = tokio::sync::mpsc::unbounded_channel();
     let work = Arc::new(Work::new(shared, batch, Notes(notes), leaving));
-    let beside = async { tokio::join!(start_lines(&work), sent::write(&work, noted), tender::run(&work)) };
+    let noting = sent::write(&work.shared.store, (work.batch.id, work.number), noted);
+    let beside = async { tokio::join!(start_lines(&work), noting, tender::run(&work)) };
     tokio::join!(take_turns(&work), work.leaving.run_until_cancelled(beside));
 }
 
