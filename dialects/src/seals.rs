@@ -82,7 +82,7 @@ pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
     if wire.sealed_lists().is_none() {
         return false;
     }
-    let is_there = |mark: &str| memmem::find(body, mark.as_bytes()).is_some();
+    let is_there = |mark: &str| string_with(body, mark).is_some();
     others(wire.family()).any(is_there) || wire.family().vendor().seals_are_bytes && is_there(&carried_start())
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     if let Some(mended) = own.vendor().seals_are_bytes.then(|| without_carried(body)).flatten() {
         return Some(without_foreign(wire, &mended).unwrap_or(mended));
     }
-    if !others(own).any(|mark| memmem::find(body, mark.as_bytes()).is_some()) {
+    if !others(own).any(|mark| string_with(body, mark).is_some()) {
         return None;
     }
     let Members(members) = Members::of_body(body)?;
@@ -110,6 +110,11 @@ pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     Some(written.into_bytes())
 }
 
+/// Where the first string stands that begins so, with its quote. An escaped quote begins none: agents read files that have anything in them.
+fn string_with(body: &[u8], start: &str) -> Option<usize> {
+    memmem::find_iter(body, start).find(|at| !body[..*at].ends_with(b"\\"))
+}
+
 /// How a seal that carries thoughts begins, as JSON.
 fn carried_start() -> String {
     format!("\"{}", STANDARD.encode(&CARRIED[..CARRIED.len() / 3 * 3]))
@@ -119,7 +124,7 @@ fn carried_start() -> String {
 fn without_carried(body: &[u8]) -> Option<Vec<u8>> {
     let start = carried_start();
     let (mut out, mut rest) = (Vec::new(), body);
-    while let Some(at) = memmem::find(rest, start.as_bytes()) {
+    while let Some(at) = string_with(rest, &start) {
         let end = at + 1 + memchr::memchr(b'"', &rest[at + 1..])?;
         out.extend_from_slice(&rest[..=at]);
         out.extend_from_slice(NO_SIGNATURE.as_bytes());
@@ -160,4 +165,20 @@ fn is_foreign(part: &At<'_>, own: Family) -> bool {
     let Ok(mut fields) = Fields::of("", part.raw) else { return false };
     let names = ["signature", "data", "thoughtSignature", "thought_signature", "encrypted_content"];
     names.into_iter().filter_map(|name| fields.take(name)).any(|seal| others(own).any(|mark| seal.starts_with(mark)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_text_that_quotes_a_seal_has_none() {
+        for (wire, seal) in [(Wire::Anthropic, "openai:a".to_owned()), (Wire::Gemini, carry("hm"))] {
+            let body = |text: String| json!({"contents": [{"parts": [{"text": text}]}]}).to_string().into_bytes();
+            assert!(may_have_foreign(wire, &body(seal.clone())));
+            let quoting = body(format!("let seal = \"{seal}\";"));
+            assert!(!may_have_foreign(wire, &quoting) && without_foreign(wire, &quoting).is_none(), "{wire:?}");
+        }
+    }
 }
