@@ -22,6 +22,7 @@ use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};
 use ledger::model::{Counted, Epoch, Incarnation, Spend, TenantLimits};
 use std::fmt;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 use waiting::{QueuePlace, SharedAdmission};
@@ -100,16 +101,25 @@ impl Admitted {
 
     /// Says whether the request head may be written right now (rule g); false means: ask again.
     pub fn may_send(&mut self) -> bool {
-        self.sent = self.is_in_time() && self.of_target.as_deref().is_none_or(Self::is_in_time);
-        if let Some(of_target) = &mut self.of_target {
-            of_target.sent = self.sent;
-        }
+        self.note_sent(self.is_all_in_time());
         self.sent
     }
 
-    /// Counts as sent: its request was answered without a call of this node.
+    /// Counts as sent: its request has its answer.
     pub(crate) fn note_answered(&mut self) {
-        self.sent = true;
+        self.note_sent(true);
+    }
+
+    fn note_sent(&mut self, sent: bool) {
+        self.sent = sent;
+        if let Some(of_target) = &mut self.of_target {
+            of_target.sent = sent;
+        }
+    }
+
+    /// Whether it holds still, at its pool and at its target.
+    pub(crate) fn is_all_in_time(&self) -> bool {
+        self.is_in_time() && self.of_target.as_deref().is_none_or(Self::is_in_time)
     }
 
     fn is_in_time(&self) -> bool {
@@ -173,6 +183,18 @@ impl Admission {
     /// See [`Refusal`].
     pub async fn admit(&self, ask: Ask) -> Result<Admitted, Refusal> {
         let Some(shared) = &self.shared else { return Ok(passed(ask.request.spend)) };
+        let (request, place) = match Self::ask_holder(shared, &ask)? {
+            ControlFlow::Break(admitted) => return Ok(admitted),
+            ControlFlow::Continue(waiting) => waiting,
+        };
+        wait(shared, ask.max_wait, &request, place).await
+    }
+
+    /// Admits from memory, or takes a place in the queue. Apart from the wait, which would keep the room of all this.
+    fn ask_holder(
+        shared: &Arc<SharedAdmission>,
+        ask: &Ask,
+    ) -> Result<ControlFlow<Admitted, (Request, QueuePlace)>, Refusal> {
         let release = ask.request.tenants.iter().map(TenantLimits::since_release).max().unwrap_or(1);
         if release > 1 && !shared.has_release(release) {
             tracing::error!(
@@ -193,10 +215,12 @@ impl Admission {
             return Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) });
         };
         if let Some(place) = place {
-            return wait(shared, ask.max_wait, &request, place?).await;
+            return Ok(ControlFlow::Continue((request, place?)));
         }
         match decision {
-            Decision::Go(ticket) => Ok(granted(shared, Path::Local, Duration::ZERO, request.spend, ticket, None)),
+            Decision::Go(ticket) => {
+                Ok(ControlFlow::Break(granted(shared, Path::Local, Duration::ZERO, request.spend, ticket, None)))
+            }
             Decision::Never { dimension, most } => Err(Refusal::NeverFits { dimension, most, of: LimitOwner::Model }),
             Decision::NoPool | Decision::Wait(_) => Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) }),
         }

@@ -35,6 +35,15 @@ pub enum Passed {
     Barred,
 }
 
+impl Hold {
+    fn may_call(&self) -> bool {
+        match &self.probe {
+            Some(probe) => probe.may_go(),
+            None => self.circuits.status(&self.target.name) == CircuitStatus::Closed,
+        }
+    }
+}
+
 impl Gate {
     /// A gate that nobody has come to.
     pub fn new(admitted: Admitted, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
@@ -44,11 +53,7 @@ impl Gate {
     /// Asks, right before the request head is written, whether that may be done.
     pub fn pass(&self) -> bool {
         let mut hold = self.lock();
-        let is_open = match &hold.probe {
-            Some(probe) => probe.may_go(),
-            None => hold.circuits.status(&hold.target.name) == CircuitStatus::Closed,
-        };
-        hold.passed = match is_open {
+        hold.passed = match hold.may_call() {
             false => Passed::Barred,
             true if hold.admitted.as_mut().is_some_and(Admitted::may_send) => Passed::Yes,
             true => Passed::TooLate,
@@ -56,7 +61,15 @@ impl Gate {
         hold.passed == Passed::Yes
     }
 
-    /// Lets a request through that a provider's batch service has answered: whatever holds for calls by now, it has to be booked.
+    /// Asks ahead whether it can't be passed any more. Then the request counts as turned back here.
+    pub(crate) fn has_closed(&self) -> bool {
+        let hold = self.lock();
+        let is_open = hold.may_call() && hold.admitted.as_ref().is_some_and(Admitted::is_all_in_time);
+        drop(hold);
+        !is_open && !self.pass()
+    }
+
+    /// Lets a request through that has its answer, of a provider's batch service or on opening a WebSocket: whatever holds for calls by now, it has to be booked.
     pub fn pass_answered(&self) {
         let mut hold = self.lock();
         hold.admitted.iter_mut().for_each(Admitted::note_answered);

@@ -12,6 +12,7 @@ mod idle;
 mod loopback;
 mod masked;
 mod model_trial;
+mod opening;
 mod refusals;
 mod socket;
 mod to_cloud;
@@ -28,9 +29,9 @@ pub use trial::KeyTrial;
 
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::gate::Gate;
+use crate::gate::{Gate, Passed};
 use crate::replicas::Replica;
-use crate::routing::credential::{Credential, PreviousCredential};
+use crate::routing::credential::Credential;
 use crate::routing::{CallFailure, Cause, Place, Pool, Target, pace};
 use bytes::Bytes;
 use gated::GatedBody;
@@ -127,22 +128,20 @@ impl Client {
             add_needed(target.dialect, request.headers_mut());
             request
         };
-        let in_force = credentials.in_force();
-        let spare = in_force.before.map(|before| (before, headers.clone(), body.clone(), gate.clone()));
-        let sent = in_force.credential;
+        let (sent, second) = credentials.in_order();
+        let spare = second.map(|second| Box::new((second, headers.clone(), body.clone(), gate.clone())));
         let answer = self.execute(target, (base, path), request(sent.as_ref(), headers, body, gate), deadline).await?;
-        let now_us = base::clock::wall_us();
-        match spare {
-            Some((PreviousCredential { credential: sent, until_us }, headers, body, gate))
-                if answer.status() == StatusCode::UNAUTHORIZED && now_us < until_us =>
-            {
-                credentials.log_previous(&target.name, now_us);
-                let again =
-                    Box::pin(self.execute(target, (base, path), request(Some(&sent), headers, body, gate), deadline));
-                Ok(masked::masked(again.await?, Some(&sent)))
-            }
-            _ => Ok(masked::masked(answer, sent.as_ref())),
-        }
+        let Some(spare) = spare.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
+            return Ok(masked::masked(answer, sent.as_ref()));
+        };
+        let again = async move {
+            let (sent, headers, body, gate) = *spare;
+            let again =
+                self.execute(target, (base, path), request(Some(&sent), headers, body, gate.clone()), deadline).await;
+            credentials.note_second(&target.name, &sent, gate.lock().passed == Passed::TooLate);
+            Ok(masked::masked(again?, Some(&sent)))
+        };
+        Box::pin(again).await
     }
 
     /// Sends a request to a service that is no provider of models, over connections like theirs, and waits for the head of the answer.
@@ -166,8 +165,11 @@ impl Client {
         };
         let began = Instant::now();
         let until = deadline.min(began + self.first_byte_max);
-        let (outcome, is_old) = idle::noted(tokio::time::timeout_at(until, way.send(to, request))).await;
-        if let Some(supplier) = &target.supplier {
+        let (outcome, is_old) =
+            opening::noted(to.0, request.body().gate(), tokio::time::timeout_at(until, way.send(to, request))).await;
+        // What never went out says nothing of its target.
+        let was_sent = !matches!(&outcome, Ok(Err(cause)) if cause.causes().any(|cause| cause.is::<gated::TooLate>()));
+        if let Some(supplier) = target.supplier.as_ref().filter(|_| was_sent) {
             let is_answer = |answer: &Answer| answer.status().is_success();
             let answered = matches!(&outcome, Ok(Ok(answer)) if is_answer(answer));
             supplier.note_call(answered.then(|| began.elapsed()));
@@ -192,8 +194,6 @@ impl Client {
             Ok(Err(cause)) => {
                 let error = failure(&cause);
                 let was_idle = is_old && idle::is_close(&cause) && began.elapsed() < idle::HEARD_WITHIN;
-                // What never went out says nothing of its target.
-                let was_sent = !cause.causes().any(|cause| cause.is::<gated::TooLate>());
                 if !was_idle && was_sent && error != Error::NoRoom {
                     target.faults.note(Cause::of(&cause), cause.root());
                 }

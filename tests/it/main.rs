@@ -36,6 +36,7 @@ mod events;
 mod exact;
 mod exits;
 mod failover;
+mod far_away;
 mod fields;
 mod firewall;
 mod firewall_counts;

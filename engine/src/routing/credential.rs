@@ -9,6 +9,9 @@ use store::config::{Dialect, Secret};
 /// How often it is logged at the most that the key before serves.
 const LOG_EVERY_US: u64 = 60_000_000;
 
+/// For how long calls begin with the key before, once an admission was over before the provider had refused the new one.
+const PREVIOUS_FIRST_US: u64 = 10_000_000;
+
 /// How a target wants its key: in which header, and behind which word.
 #[derive(Clone, Debug)]
 pub struct Form {
@@ -93,12 +96,15 @@ pub struct Credentials {
     /// Written when a key is replaced, and read for as long as it takes to count two references up.
     in_force: RwLock<InForce>,
     logged_us: AtomicU64,
+    /// Until then, by the wall clock, calls begin with the key before.
+    previous_first_until_us: AtomicU64,
 }
 
 impl Credentials {
     pub(crate) fn new(form: Form, configured: Option<Credential>) -> Self {
         let in_force = InForce { credential: configured.clone(), before: None };
-        Self { form, configured, in_force: RwLock::new(in_force), logged_us: AtomicU64::new(0) }
+        let (logged_us, previous_first_until_us) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self { form, configured, in_force: RwLock::new(in_force), logged_us, previous_first_until_us }
     }
 
     /// The keys that calls are made with now.
@@ -111,8 +117,35 @@ impl Credentials {
         *self.in_force.write().unwrap_or_else(PoisonError::into_inner) = in_force;
     }
 
+    /// The key that a call begins with, and the one that it goes on with where that is refused.
+    pub(crate) fn in_order(&self) -> (Option<Credential>, Option<Credential>) {
+        let InForce { credential, before } = self.in_force();
+        let Some(before) = before else { return (credential, None) };
+        match base::clock::wall_us() {
+            now_us if now_us >= before.until_us => (credential, None),
+            now_us if now_us < self.previous_first_until_us.load(Ordering::Relaxed) => {
+                (Some(before.credential), credential)
+            }
+            _ => (credential, Some(before.credential)),
+        }
+    }
+
+    /// Notes that a call went on with its second key. Where that `was_late` for its admission, the next ones begin with it, or they would
+    /// be as late.
+    pub(crate) fn note_second(&self, target: &str, second: &Credential, was_late: bool) {
+        let is_previous = self.in_force().before.is_some_and(|before| before.credential == *second);
+        let now_us = base::clock::wall_us();
+        if is_previous {
+            self.log_previous(target, now_us);
+        }
+        if was_late {
+            let until_us = if is_previous { now_us + PREVIOUS_FIRST_US } else { 0 };
+            self.previous_first_until_us.store(until_us, Ordering::Relaxed);
+        }
+    }
+
     /// Says in the log that the provider refuses the new key, and the one before serves.
-    pub(crate) fn log_previous(&self, target: &str, now_us: u64) {
+    fn log_previous(&self, target: &str, now_us: u64) {
         let logged_us = self.logged_us.load(Ordering::Relaxed);
         let is_due = logged_us == 0 || now_us >= logged_us.saturating_add(LOG_EVERY_US);
         let is_first =

@@ -2,7 +2,7 @@
 //! for each (an address read twice, redirects, retries) cost a tenth of its processor time.
 
 use super::gated::GatedBody;
-use super::idle;
+use super::opening::{Opener, Opening};
 use http::Uri;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -13,16 +13,15 @@ use rustls::ClientConfig;
 use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use store::config;
 use tokio::net::TcpStream;
-use tower::{Service, ServiceExt};
+use tower::{Layer, Service, ServiceExt};
 
 /// The client. Clones share its connections.
 #[derive(Clone, Debug)]
-pub(super) struct DirectClient(Client<Connector, GatedBody>);
+pub(super) struct DirectClient(Client<Opener<Connector>, Box<GatedBody>>);
 
 impl DirectClient {
     /// `tls` names no protocols yet.
@@ -42,18 +41,19 @@ impl DirectClient {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(Duration::from_millis(config.pool_idle_timeout_ms))
             .pool_max_idle_per_host(config.pool_idle_connections)
-            .build(Connector(Arc::new((https, within))));
+            .build(Opening.layer(Connector(https, within)));
         Self(client)
     }
 
     pub(super) fn send(&self, request: http::Request<GatedBody>) -> ResponseFuture {
-        self.0.request(request)
+        // Each connection has room for 32 requests.
+        self.0.request(request.map(Box::new))
     }
 }
 
-/// Opens connections, each within the time that one may take. The pool clones it for each call.
+/// Opens connections, each within the time that one may take.
 #[derive(Clone, Debug)]
-struct Connector(Arc<(HttpsConnector<HttpConnector>, Duration)>);
+struct Connector(HttpsConnector<HttpConnector>, Duration);
 
 type Cause = Box<dyn Error + Send + Sync>;
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
@@ -68,8 +68,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        idle::note_opened();
-        let (https, within) = (self.0.0.clone(), self.0.1);
+        let (https, within) = (self.0.clone(), self.1);
         Box::pin(async move {
             let late = |_| std::io::Error::from(std::io::ErrorKind::TimedOut);
             tokio::time::timeout(within, https.oneshot(to)).await.map_err(late)?

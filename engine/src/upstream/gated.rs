@@ -68,6 +68,11 @@ impl GatedBody {
         Self { left, pieces: pieces.into_iter(), upload, reading: None, gate: Some(gate) }
     }
 
+    /// Its gate, until it went through.
+    pub(super) fn gate(&self) -> Option<Gate> {
+        self.gate.clone()
+    }
+
     fn poll_upload(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Cause>> {
         let Some(upload) = self.upload.clone().filter(|_| self.left > 0) else { return Poll::Ready(Ok(None)) };
         let at = upload.bytes() - self.left;

@@ -5,7 +5,7 @@
 use super::Answer;
 use super::direct::{self, DirectClient};
 use super::gated::GatedBody;
-use super::idle::NoteOpened;
+use super::opening::Opening;
 use crate::cloud::TokenClient;
 use crate::cores;
 use crate::routing::CallFailure;
@@ -221,7 +221,7 @@ fn builder(config: &config::Upstream, tls: ClientConfig) -> ClientBuilder {
         .redirect(reqwest::redirect::Policy::none())
         .retry(reqwest::retry::never())
         .referer(false)
-        .connector_layer(NoteOpened)
+        .connector_layer(Opening)
 }
 
 fn client(config: &config::Upstream, tls: ClientConfig, way: &ProxyChoice) -> Result<reqwest::Client, String> {

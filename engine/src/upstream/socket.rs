@@ -29,7 +29,7 @@ pub fn take_socket(answer: &Answer) -> Option<ProviderSocket> {
 
 impl Client {
     /// Gives an answer of success from which [`take_socket`] takes it, or the provider's refusal. Nothing is billed for opening one, so that
-    /// the gate is passed afterwards.
+    /// the gate is only looked at before, and passed afterwards, however long the provider took.
     ///
     /// # Errors
     /// As [`Client::send`].
@@ -41,6 +41,9 @@ impl Client {
         deadline: Instant,
     ) -> Result<Answer, Error> {
         let (url, mut headers, secret) = self.addressed(target, path, headers).await?;
+        if gate.has_closed() {
+            return Err(Error::UpstreamUnreachable);
+        }
         let key = generate_key();
         headers.remove(CONTENT_TYPE);
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
@@ -66,7 +69,8 @@ impl Client {
             }
             _ => return Err(Error::UpstreamBroken("opens no WebSocket")),
         };
-        if gate.pass() { Ok(answer) } else { Err(Error::UpstreamUnreachable) }
+        gate.pass_answered();
+        Ok(answer)
     }
 
     /// Its address, its headers with the key, and that key.

@@ -4,7 +4,7 @@ use super::gated::{GatedBody, Payload};
 use super::{Answer, Client, add_needed, address, event_stream, masked};
 use crate::cloud::{Signed, Token, body_hash};
 use crate::error::Error;
-use crate::gate::Gate;
+use crate::gate::{Gate, Passed};
 use crate::off_reactor::off_reactor;
 use crate::routing::credential::Credential;
 use crate::routing::{AtCloud, BETA, Place, Target, VERSION};
@@ -104,26 +104,26 @@ impl Client {
         gate: Gate,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let shown = self.shown(request.target).await?;
+        let target = request.target;
+        let keys = if let Place::Http { credentials, .. } = &target.place { Some(credentials) } else { None };
+        let (shown, second) = match keys.map(|keys| keys.in_order()) {
+            Some((Some(first), second)) => (Shown::Key(first), second),
+            _ => (self.shown(target).await?, None),
+        };
         let answer = self.send_once(&request, &shown, gate.clone(), deadline).await?;
         if answer.status() != StatusCode::UNAUTHORIZED {
             return Ok(answer);
         }
-        let other = match (&shown, request.target.identity(), &request.target.place) {
-            (Shown::Token(refused), Some(identity), _) => identity.instead_of(refused).await.map(Shown::Token),
-            (Shown::Key(_), _, Place::Http { credentials, .. }) => {
-                let now_us = base::clock::wall_us();
-                let before = credentials.in_force().before.filter(|before| now_us < before.until_us);
-                before
-                    .inspect(|_| credentials.log_previous(&request.target.name, now_us))
-                    .map(|before| Shown::Key(before.credential))
-            }
-            _ => None,
+        let other = match (&shown, target.identity()) {
+            (Shown::Token(refused), Some(identity)) => identity.instead_of(refused).await.map(Shown::Token),
+            _ => second.map(Shown::Key),
         };
-        match other {
-            Some(other) => self.send_once(&request, &other, gate, deadline).await,
-            None => Ok(answer),
+        let Some(other) = other else { return Ok(answer) };
+        let again = self.send_once(&request, &other, gate.clone(), deadline).await;
+        if let (Shown::Key(second), Some(keys)) = (&other, keys) {
+            keys.note_second(&target.name, second, gate.lock().passed == Passed::TooLate);
         }
+        again
     }
 
     async fn send_once(

@@ -6,6 +6,7 @@ use crate::rig::{app, client_with, idle, usage_rows};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use support::TestApp;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
@@ -74,10 +75,15 @@ async fn converse(stream: TcpStream, got: Got) {
 
 /// Text costs a millionth of a dollar a token, sound ten times as much.
 async fn start() -> (TestApp, Got) {
+    start_opening_after(Duration::ZERO).await
+}
+
+async fn start_opening_after(delay: Duration) -> (TestApp, Got) {
     let (listener, got) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Got::default());
     let (url, noted) = (format!("http://{}/v1", listener.local_addr().unwrap()), got.clone());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
+            tokio::time::sleep(delay).await;
             tokio::spawn(converse(stream, noted.clone()));
         }
     });
@@ -131,6 +137,16 @@ async fn each_answer_and_each_transcription_is_charged_as_its_provider_says() {
     assert_eq!(costs(&app, 5).await, expected.map(|(model, cost)| json!([model, cost, null])));
     let got = json!(*got.lock().unwrap()).to_string();
     assert!(got.contains("I am ") && !got.contains("ann@"));
+    idle(&app.client).await;
+}
+
+#[tokio::test]
+async fn a_socket_may_take_longer_to_open_than_an_admission_holds() {
+    let (app, _) = start_opening_after(crate::far_away::FAR).await;
+    let mut socket = Socket::open(&app.client, "/v1/realtime?model=voice").await.unwrap();
+    socket.send(json!({"type": "response.create"})).await;
+    assert_eq!(socket.until("response.done").await["type"], "response.done");
+    assert_eq!(costs(&app, 2).await, [0, 10_120_000].map(|cost| json!(["voice", cost, null])));
     idle(&app.client).await;
 }
 
