@@ -11,10 +11,13 @@ use super::{RemainingQuota, Request};
 use crate::entry::{Amounts, CallerSliceRequest, End, Hold, SliceRecall, SliceReduction};
 use crate::model::{CallerAmounts, Spend, TenantLimits, Tenants, Windows};
 use crate::time::Boot;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Requests within an interval from which on a caller gets a slice, and within a slice's life another one.
+/// Requests close to each other from which on a caller gets a slice, and within a slice's life another one.
 const HOT: u64 = 2;
+
+/// Requests are close to each other within so long: at that pace a slice serves as many as make it worth another.
+const CLOSE_US: u64 = 600_000;
 
 /// No slice is larger than this part of what is left of a quota, so that near its end the leader decides on each request.
 const PART: u64 = 16;
@@ -39,8 +42,12 @@ const SLICES_MAX: usize = 20;
 pub(super) struct CallerSlices {
     /// By their limits: one whose limits change is another caller.
     callers: BTreeMap<Tenants, Caller>,
+    /// Of those with a single request, only when that came.
+    single: BTreeMap<Tenants, Boot>,
     /// By the number of their reservation, as long as any of their requests runs.
     held: BTreeMap<u64, Slice>,
+    /// Those of them that admit nothing more. No message has to look at the others.
+    retired: BTreeSet<u64>,
     permits: PermitSlices,
     requested: BTreeMap<u64, RequestedSlice>,
     ended: Vec<End>,
@@ -56,6 +63,8 @@ struct Caller {
     demand: Demand,
     /// Since its slice began; without one, since the interval did.
     requests: u64,
+    /// When the last one came.
+    last: Boot,
     /// What its latest requests were admitted with, fading: it shows how money, tokens and requests go together.
     mix: CallerAmounts,
     /// Tokens and money of its smallest quotas, as the ledger last reported.
@@ -130,6 +139,10 @@ impl Caller {
     }
 }
 
+fn is_close(before: Boot, now: Boot) -> bool {
+    now.0 <= before.0 + CLOSE_US
+}
+
 /// Where slices are requested.
 struct Requested<'a> {
     slices: &'a mut BTreeMap<u64, RequestedSlice>,
@@ -161,6 +174,7 @@ impl CallerSlices {
     /// and what is left.
     pub(super) fn admit(
         &mut self,
+        now: Boot,
         request: &Request,
         is_green: bool,
         windows: Windows,
@@ -169,7 +183,11 @@ impl CallerSlices {
     ) -> Option<(u64, RemainingQuota)> {
         let (tenants, of_all_kinds) = (&request.tenants, self.of_all_kinds);
         let requested = &mut Requested { slices: &mut self.requested, next_seq };
-        let caller = self.callers.entry(tenants.clone()).or_insert_with(|| Caller::new(tenants));
+        let caller = self.callers.entry(tenants.clone()).or_insert_with(|| {
+            let is_second = self.single.remove(tenants).is_some_and(|first| is_close(first, now));
+            Caller { requests: u64::from(is_second), ..Caller::new(tenants) }
+        });
+        caller.last = now;
         let wanted = CallerAmounts::request(request.spend);
         let cost = Amounts::new([request.spend.tokens_in_all(), 1, 0, 0], 1);
         caller.requests += 1;
@@ -238,16 +256,20 @@ impl CallerSlices {
         true
     }
 
-    /// An interval is over: busy callers get their next slice in time, and a slice that few used goes back. A caller with a single
-    /// request is forgotten, so that many who seldom come cost little.
+    /// An interval is over: busy callers get their next slice in time, and a slice that few used goes back. Of a caller with a single
+    /// request only its time is kept, so that many who seldom come cost little.
     pub(super) fn tick(&mut self, now: Boot, elapsed_us: u64, next_seq: &mut u64) {
         let mut unused = Vec::new();
         let (held, permits, ended, of_all_kinds) = (&self.held, &mut self.permits, &mut self.ended, self.of_all_kinds);
         let requested = &mut Requested { slices: &mut self.requested, next_seq };
+        self.single.retain(|_, first| is_close(*first, now));
         self.callers.retain(|tenants, caller| {
             let current = caller.current.and_then(|seq| held.get(&seq));
             let is_idle = current.is_none() && caller.next.is_none() && caller.requests < HOT;
             if is_idle && caller.permits.is_empty() {
+                if is_close(caller.last, now) {
+                    self.single.insert(tenants.clone(), caller.last);
+                }
                 return false;
             }
             caller.demand.tick(elapsed_us, caller.permits.in_use());
@@ -368,7 +390,7 @@ impl CallerSlices {
 
     /// What slices that admit nothing more hold at the most, for message `number`.
     pub(super) fn reductions(&mut self, number: u64) -> Vec<SliceReduction> {
-        let reductions = self.held.iter_mut().filter_map(|(&seq, slice)| slice.reduction(seq, number));
+        let reductions = self.retired.iter().filter_map(|&seq| self.held.get_mut(&seq)?.reduction(seq, number));
         reductions.chain(self.permits.reductions(number)).collect()
     }
 
@@ -378,7 +400,9 @@ impl CallerSlices {
     }
 
     pub(super) fn acknowledge(&mut self, number: u64) {
-        self.held.values_mut().for_each(|slice| slice.acknowledge(number));
+        for seq in &self.retired {
+            self.held.get_mut(seq).into_iter().for_each(|slice| slice.acknowledge(number));
+        }
         self.permits.acknowledge(number);
     }
 
@@ -423,7 +447,10 @@ impl CallerSlices {
     }
 
     fn retire(&mut self, seq: u64) {
-        self.held.get_mut(&seq).into_iter().for_each(Slice::retire);
+        if let Some(slice) = self.held.get_mut(&seq) {
+            slice.retire();
+            self.retired.insert(seq);
+        }
         self.close(seq);
     }
 
@@ -431,6 +458,7 @@ impl CallerSlices {
     fn close(&mut self, seq: u64) {
         if let Some(end) = self.held.get(&seq).and_then(|slice| slice.end(seq)) {
             self.held.remove(&seq);
+            self.retired.remove(&seq);
             self.ended.push(end);
         }
     }
@@ -460,7 +488,7 @@ mod tests {
         for caller in 0..100_000 {
             let times = if caller % 1_000 == 0 { 5 } else { 1 };
             for _ in 0..times {
-                slices.admit(&request(caller), true, Windows::default(), &mut next_seq, &mut urgent);
+                slices.admit(Boot(0), &request(caller), true, Windows::default(), &mut next_seq, &mut urgent);
             }
         }
         slices.tick(Boot(200_000), 200_000, &mut next_seq);
@@ -474,5 +502,7 @@ mod tests {
         slices.tick(Boot(400_000), 200_000, &mut next_seq);
         slices.tick(Boot(600_000), 200_000, &mut next_seq);
         assert_eq!(slices.callers.len(), 0);
+        slices.tick(Boot(800_000), 200_000, &mut next_seq);
+        assert_eq!(slices.single.len(), 0);
     }
 }

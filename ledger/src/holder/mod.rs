@@ -338,7 +338,7 @@ impl LeaseHolder {
         let caller_slice = if !holding.contended && is_lendable && !request.tenants.is_empty() {
             // Slices count for whole days.
             let days = Windows { quarter: 0, ..self.ledger_windows };
-            self.caller_slices.admit(request, is_green, days, &mut self.next_seq, &mut self.urgent)
+            self.caller_slices.admit(now, request, is_green, days, &mut self.next_seq, &mut self.urgent)
         } else {
             None
         };

@@ -78,6 +78,34 @@ fn a_key_with_every_kind_of_limit_and_its_user_and_team_are_admitted_from_memory
     }
 }
 
+/// Of 100 requests at one node with such pauses, so many are admitted from memory, and so many slices are lent. None is refused.
+fn paced(limits: TenantLimits, pause_us: u64) -> (usize, usize) {
+    let (mut rig, request, mut local) = (nodes(3), request(&[limits]), 0);
+    for _ in 0..100 {
+        // Others keep the pool in use.
+        for _ in 0..pause_us / 50_000 {
+            let (ticket, _) = begin(&mut rig, 1, &self::request(&[]));
+            rig.holder(1).settle(ticket.unwrap(), used());
+            rig.run(49_000);
+        }
+        let (ticket, is_local) = begin(&mut rig, 1, &request);
+        local += usize::from(is_local);
+        rig.holder(1).settle(ticket.unwrap(), used());
+    }
+    (local, rig.log.iter().flat_map(|(_, entry)| &entry.ops).filter(|op| matches!(op, Op::Lend { .. })).count())
+}
+
+#[test]
+fn a_caller_that_asks_twice_a_second_is_admitted_from_memory_and_a_slower_one_gets_no_slice() {
+    let wide = limits(ScopeKind::Key, 100);
+    for pause_us in [250_000, 350_000, 500_000] {
+        let (local, slices) = paced(TenantLimits { concurrent: None, ..wide }, pause_us);
+        assert!(local >= 90 && slices <= 60, "every {pause_us} us: {local} in memory, {slices} slices");
+    }
+    assert_eq!(paced(wide, 700_000), (0, 0));
+    paced(TenantLimits { requests: Some(plenty(3)), concurrent: Some(1), ..wide }, 350_000);
+}
+
 #[test]
 fn many_requests_at_once_are_admitted_from_memory_within_the_permits() {
     let mut rig = nodes(3);
