@@ -7,7 +7,7 @@ use dialects::Route;
 use engine::app::App;
 use engine::body;
 use engine::error::Error;
-use engine::off_reactor::off_reactor;
+use engine::off_reactor::pass_off_reactor;
 use engine::request_context::RequestContext;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, Response};
@@ -32,7 +32,7 @@ pub(crate) async fn count(
     let body = body::collect(&app.bodies, &head.headers, body, context).await?;
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body).await?;
     let wire = route.wire;
-    let asked = off_reactor(&body, move |body| wire.head_to_count(body)).await??;
+    let asked = pass_off_reactor(&body, move |body| wire.head_to_count(body)).await??;
     let model = route.model.as_deref().unwrap_or(&asked.head.model);
     let found = pipeline::find(app, &caller, model)?;
     context.pool = Some(found.pool.label.clone());

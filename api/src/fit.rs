@@ -13,7 +13,7 @@ use dialects::kinds::{Attached, Measure, Sent};
 use engine::admission::{LimitOwner, Refusal, Session};
 use engine::app::App;
 use engine::error::{Error, short};
-use engine::off_reactor::{off_reactor, words_off_reactor};
+use engine::off_reactor::{pass_off_reactor, words_off_reactor};
 use engine::routing::{ResolvedModel, full_price, typical_output};
 use kinds::OfKind;
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, Spend, TenantLimits, Tenants};
@@ -53,7 +53,7 @@ pub(crate) struct CostEstimate {
     /// What they cost at each target, where that differs; `price` is then the dearest.
     pub(crate) target_prices: TargetPrices,
     /// What they cost where no supplier serves it, while one is to.
-    own_price: Option<Price>,
+    own_price: Option<Box<Price>>,
     /// What it takes of limits: of rates as expected, and at worst of what refuses: quotas and budgets.
     pub(crate) spend: Spend,
     worst: Option<WorstCase>,
@@ -118,11 +118,11 @@ impl CostEstimate {
     pub(crate) fn price_at(&mut self, supplier: Option<Price>) {
         let price = match supplier {
             Some(price) => {
-                self.own_price.get_or_insert_with(|| self.price.clone());
+                self.own_price.get_or_insert_with(|| Box::new(self.price.clone()));
                 price
             }
             None => match self.own_price.take() {
-                Some(own) => own,
+                Some(own) => *own,
                 None => return,
             },
         };
@@ -268,7 +268,7 @@ pub(crate) async fn estimate_cost(
         (is_long, is_ultrafast, thoughts, unbounded)
     };
     let (is_long, is_ultrafast, thoughts, unbounded) =
-        if of_money || of_tokens || is_bound { off_reactor(body, read).await? } else { (false, false, 0, None) };
+        if of_money || of_tokens || is_bound { pass_off_reactor(body, read).await? } else { (false, false, 0, None) };
     // The first release knows no reservation that quotas count otherwise than rates.
     let holds_more = of_tokens && app.admission.has_release(2);
     let is_ours = caller.request_tokens_max.is_some() || of_tokens && !holds_more;

@@ -1,5 +1,6 @@
 //! A request as its target takes it. A large one is written before it asks for capacity, which has to be used at once, and once for
-//! each form that its targets need; a small one is written then, in no time, so that it waits in one form.
+//! each form that its targets need; a small one is written then, in no time, so that it waits in one form. One that came too late by that
+//! counts as large.
 
 use crate::fit::CostEstimate;
 use crate::responses::StoredConversation;
@@ -12,7 +13,7 @@ use dialects::models::Profile;
 use dialects::{UpstreamBody, Wire, embed, responses::reply};
 use engine::attempts::Attempts;
 use engine::error::Error;
-use engine::off_reactor::{is_large, off_reactor};
+use engine::off_reactor::pass_off_reactor;
 use engine::routing::Target;
 use http::HeaderMap;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ impl Form {
     async fn write(&self, source: Source<'_>) -> Result<Outgoing, Error> {
         let (form, asked, body) = (self.clone(), source.asked.clone(), source.body.clone());
         let pool = source.fit.found.pool.clone();
-        let written = off_reactor(source.body, move |_| {
+        let written = pass_off_reactor(source.body, move |_| {
             let Form { wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, .. } = form;
             let changes = Changes { model, output_max, output_field, profile, caching: pool.caching() };
             if let Some(kind) = asked.kind {
@@ -134,9 +135,6 @@ impl PreparedRequest {
     /// # Errors
     /// Why this target cannot take it.
     pub(crate) async fn write(&mut self, source: Source<'_>, target: &Target) -> Result<(), Error> {
-        if !is_large(source.body) {
-            return Ok(());
-        }
         self.add(source, target).await?;
         if target.own_pool.is_some() {
             for other in &source.fit.found.pool.targets {
@@ -144,10 +142,10 @@ impl PreparedRequest {
                 let _ = self.add(source, other).await;
             }
         }
-        if self.repeated.is_none() {
-            let (wire, conversation) = (source.asked.wire, source.conversation.cloned());
+        let (wire, conversation) = (source.asked.wire, source.conversation.cloned());
+        if self.repeated.is_none() && (conversation.is_some() || wire == Wire::Embeddings) {
             self.repeated =
-                Some(off_reactor(source.body, move |body| repeated(wire, conversation.as_deref(), body)).await?);
+                Some(pass_off_reactor(source.body, move |body| repeated(wire, conversation.as_deref(), body)).await?);
         }
         Ok(())
     }

@@ -37,10 +37,11 @@ use dialects::asked::RequestOutline;
 use dialects::kinds::Attached;
 use engine::admission::{Admitted, Session};
 use engine::app::App;
-use engine::attempts::{Attempts, ChosenTarget, FinalFailure};
+use engine::attempts::{Attempts, ChosenTarget, FinalFailure, Repeat};
 use engine::batch_line::BatchLine;
 use engine::body::Upload;
 use engine::error::Error;
+use engine::off_reactor::is_large;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
 use engine::screening::AnswerRules;
@@ -119,7 +120,12 @@ impl ReadRequest {
         Source { asked, body, conversation: conversation.as_ref(), fit, attempts, headers }
     }
 
-    /// Writes a large request for a target before it asks for capacity.
+    /// Whether it is written before it asks for capacity.
+    fn is_written_ahead(&self) -> bool {
+        is_large(&self.body) || self.attempts.repeats.has(Repeat::NewAdmission)
+    }
+
+    /// Writes it for a target before it asks for capacity.
     async fn write_ahead(&mut self, target: &Target) -> Result<(), Error> {
         if self.is_cached() {
             return Ok(());
@@ -140,7 +146,7 @@ struct RoutedRequest {
 /// A request that may use capacity.
 struct ReadyRequest {
     routed: RoutedRequest,
-    admitted: Admitted,
+    admitted: Box<Admitted>,
 }
 
 /// A request that gets no capacity.
@@ -164,11 +170,12 @@ enum Turn {
 struct RunningCall {
     call: Call,
     answer: Answer,
-    terms: Terms,
+    terms: Box<Terms>,
 }
 
 /// Serves one request for a model, of whatever kind and dialect. What comes before and after the wait for
-/// capacity has boxes of its own, so that a request that waits is small: thousands may.
+/// capacity has boxes of its own, so that a request that waits is small: thousands may. So has what is large and goes from step to step,
+/// since each `async fn` keeps the room of its arguments twice.
 pub(crate) async fn infer(
     app: &App,
     route: Route,

@@ -88,13 +88,13 @@ pub(crate) async fn relay(
     client: &Client,
     mut call: Call,
     reply: Answer,
-    mut terms: Terms,
+    mut terms: Box<Terms>,
 ) -> Result<Response<Body>, Error> {
     if !reply.status().is_success() {
         return Box::pin(refusal(client, call, reply, terms)).await.map(|response| response.map(Body::from));
     }
     if let Some(on) = terms.on_line.take() {
-        return Ok(HeldCall::reply(call, *on, &reply, terms));
+        return Ok(HeldCall::reply(call, *on, &reply, *terms));
     }
     let keeper = match terms.cache.take().map(|step| *step) {
         Some(CacheStep::Hit { stored, usage, .. }) => return Ok(cached::give(call, stored, usage)),
@@ -113,7 +113,7 @@ pub(crate) async fn relay(
         let is_array = terms.meta.is_array;
         // Filters outside look at events; the array is made of what they let go on.
         terms.meta.is_array &= outside.is_none();
-        let mut relay = stream::Relay::new(client, call, head.status, body, terms);
+        let mut relay = stream::Relay::new(client, call, head.status, body, *terms);
         let body = if let (Some(rules), Some(counts)) = (outside, counts) {
             let late_end = LateEnd::default();
             relay.late_end = Some(late_end.clone());
@@ -160,7 +160,7 @@ async fn whole(
     mut call: Call,
     status: StatusCode,
     body: reqwest::Body,
-    terms: Terms,
+    terms: Box<Terms>,
 ) -> Result<Response<Body>, Error> {
     let bytes = match collect(client, body, terms.deadline, client.first_byte_max).await {
         Ok(bytes) => bytes,
@@ -266,7 +266,7 @@ pub(crate) async fn refusal(
     client: &Client,
     call: Call,
     reply: Answer,
-    terms: Terms,
+    terms: Box<Terms>,
 ) -> Result<Response<Bytes>, Error> {
     let (head, body) = reply.into_parts();
     let status = head.status;

@@ -133,11 +133,11 @@ pub(crate) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
 #[derive(Debug)]
 pub(crate) struct Call {
     /// Gone once the call has ended.
-    open: Option<Open>,
+    open: Option<Box<Open>>,
     gate: Gate,
     /// Gone once the upstream has begun to say something.
     pending: Option<PendingAnswer>,
-    terms: CallTerms,
+    terms: Box<CallTerms>,
     metrics: Arc<Metrics>,
     running: RunningCalls,
     cancel_grace: Duration,
@@ -162,7 +162,7 @@ impl Call {
         open: Open,
         app: &App,
         (target, probe): (&Arc<Target>, Option<Probe>),
-        terms: CallTerms,
+        terms: Box<CallTerms>,
     ) -> Self {
         app.metrics.in_flight.inc();
         app.running.begin(&open.intent().pool, open.intent().key_id);
@@ -182,7 +182,7 @@ impl Call {
             gate,
             pending: is_call.then(|| target.responsiveness.begin(terms.streamed, Instant::now())),
             terms,
-            open: Some(open),
+            open: Some(Box::new(open)),
             metrics: app.metrics.clone(),
             running: app.running.clone(),
             cancel_grace: app.client.cancel_grace,
@@ -331,7 +331,7 @@ impl Call {
         }
         let decision = self.terms.decision.take();
         if passed == Passed::Yes {
-            self.settle(open, admitted, ending, decision);
+            self.settle(*open, admitted, ending, decision);
             return;
         }
         // One that came too late to its gate asks again, and has a decision then.

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::borrow::Cow;
 
-/// Bodies up to this many bytes are read and written in no time, when they have capacity: their JSON is, at a gigabyte a second.
-pub const SMALL_BYTES_MAX: usize = 256 << 10;
+/// Bodies up to this many bytes are read and written in no time, when they have capacity: their JSON is, at a gigabyte a second. A context
+/// of 200,000 tokens has about so many.
+pub const SMALL_BYTES_MAX: usize = 1 << 20;
 
 /// A request as an upstream takes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -154,7 +154,7 @@ pub struct Attempts {
     refused: u8,
     refused_by: Option<usize>,
     deadline: Option<Instant>,
-    failed: Option<FinalFailure>,
+    failed: Option<Box<FinalFailure>>,
     /// Why a target that was not called could not be.
     barred: Option<Error>,
     /// The probe of a target whose circuit is open, once it was granted.
@@ -244,7 +244,7 @@ impl Attempts {
         };
         self.refused_by = failed.response.as_ref().is_ok_and(is_refusal).then_some(chosen.number);
         self.refused += u8::from(self.refused_by.is_some());
-        self.failed = Some(failed);
+        self.failed = Some(Box::new(failed));
     }
 
     fn has_called(&self) -> bool {
@@ -303,13 +303,13 @@ impl Attempts {
 
     /// Capacity was refused. A failure that came before says more.
     pub fn refused(&mut self, error: Error) -> FinalFailure {
-        self.failed.take().unwrap_or(FinalFailure { response: Err(error), ended: None })
+        self.failed.take().map_or(FinalFailure { response: Err(error), ended: None }, |failed| *failed)
     }
 
     /// Nothing is left to try. What the last upstream said comes first, then why none could be called.
     pub fn give_up(&mut self, otherwise: Error) -> FinalFailure {
         let barred = || FinalFailure { response: Err(self.barred.take().unwrap_or(otherwise)), ended: None };
-        self.failed.take().unwrap_or_else(barred)
+        self.failed.take().map_or_else(barred, |failed| *failed)
     }
 }
 

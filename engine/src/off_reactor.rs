@@ -9,6 +9,9 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use tokio::sync::Semaphore;
 
+/// Up to here a body is hashed, or made a tree of, in no time.
+const TREE_BYTES_MAX: usize = 256 << 10;
+
 /// From here on a body is one of the largest.
 const LARGEST_MIN: usize = 4 << 20;
 
@@ -18,13 +21,21 @@ static LANES: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
     [Semaphore::new(processors), Semaphore::new((processors / 2).max(1))]
 });
 
-/// Whether a body is not read in no time.
+/// Whether a body is not passed through in no time.
 pub fn is_large(body: &Bytes) -> bool {
     body.len() > SMALL_BYTES_MAX
 }
 
 /// Runs `work`, which reads a body, here on a small one, on another thread on a large one.
 pub async fn off_reactor<T: Send + 'static>(
+    body: &Bytes,
+    work: impl FnOnce(&[u8]) -> T + Send + 'static,
+) -> Result<T, Error> {
+    if body.len() > TREE_BYTES_MAX { elsewhere(body, work).await } else { Ok(work(body)) }
+}
+
+/// The same for work that only passes through a body's JSON, or copies its texts, which is several times as quick.
+pub async fn pass_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {

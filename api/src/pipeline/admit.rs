@@ -6,7 +6,6 @@ use crate::quota_room::{self, Asker};
 use engine::admission::{Admission, Admitted, Ask, Path, Refusal};
 use engine::app::App;
 use engine::attempts::{Needs, Targets};
-use engine::off_reactor::is_large;
 use engine::request_context::RequestContext;
 use ledger::holder::Request;
 use ledger::model::{Dimension, PoolId, Scope, ScopeKind};
@@ -90,7 +89,7 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
     let tenants = read.fit.tenants.clone();
     let asker = Asker { tenants: &tenants, session, can_wait: read.batch.is_some() };
     quota_room::make_room(app, asker, &mut read.fit, refusal, until).await?;
-    if is_large(&read.body) && read.fit.cap != before {
+    if read.is_written_ahead() && read.fit.cap != before {
         // An error here comes up again when the request is sent.
         let _ = Box::pin(read.write_ahead(&routed.chosen.target)).await;
     }
@@ -98,7 +97,7 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
 }
 
 /// Asks for the capacity that the request needs as it is.
-pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Admitted, Refusal> {
+pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Box<Admitted>, Refusal> {
     let read = &mut routed.read;
     let (caller, now) = (&read.caller, Instant::now());
     let spend = decided::spend(app, read);
@@ -122,10 +121,12 @@ pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Admitte
     let max_wait = wait_until.saturating_duration_since(now);
     let ask = Ask { pool: read.fit.found.pool.label.clone(), max_wait, request };
     if read.is_for_service() {
-        return Box::pin(app.admission.admit(Ask { pool: Admission::service_pool(&ask.pool), ..ask })).await;
+        return Box::pin(app.admission.admit(Ask { pool: Admission::service_pool(&ask.pool), ..ask }))
+            .await
+            .map(Box::new);
     }
     match routed.chosen.own_pool(&app.admission) {
-        None => app.admission.admit(ask).await,
+        None => app.admission.admit(ask).await.map(Box::new),
         Some(_) => {
             let needs = Needs { wire: read.asked.wire, tokens: spend.tokens, waits_here: None, bars_suppliers: None };
             let (attempts, pool) = (&mut read.attempts, &*read.fit.found.pool);
@@ -137,7 +138,7 @@ pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Admitte
                 needs,
                 chosen: &mut routed.chosen,
             };
-            Box::pin(app.admission.admit_to(ask, &mut targets)).await
+            Box::pin(app.admission.admit_to(ask, &mut targets)).await.map(Box::new)
         }
     }
 }

@@ -29,7 +29,7 @@ use tokio::time::Instant;
 /// A call, and what came back of it.
 struct Sent {
     call: Call,
-    terms: Terms,
+    terms: Box<Terms>,
     outcome: Result<Answer, BrokenCall>,
 }
 
@@ -161,7 +161,7 @@ async fn send(
     app: &App,
     read: &mut ReadRequest,
     chosen: &ChosenTarget,
-    (admitted, probe): (Admitted, Option<Probe>),
+    (admitted, probe): (Box<Admitted>, Option<Probe>),
     (outgoing, given): (Outgoing, Option<Box<Response<Bytes>>>),
     context: &mut RequestContext,
 ) -> Result<Sent, Error> {
@@ -189,9 +189,9 @@ async fn send(
         headers.extend(of_pass);
         context.deal = Some(deal);
     }
-    let mut terms = terms(read, (wire, turned), context, deadline);
+    let mut terms = Box::new(terms(read, (wire, turned), context, deadline));
     terms.lasts = pool.streams_last.then(|| app.board.clone());
-    let mut call_terms = call_terms(app, read, chosen, cache_write_percent, context);
+    let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
     call_terms.decision = context.decision.take().map(|mut decision| {
         let price = if given.is_some() { decided::price_at_service } else { decided::price };
         (decision.head.terms.target, decision.head.terms.price) = (Some(target.name.clone()), price(&call_terms.price));
@@ -204,7 +204,7 @@ async fn send(
         tracing::error!(request_id = %context.arrival.id, %cause, "the journal cannot be written");
         Error::JournalUnavailable
     })?;
-    let mut call = Call::new(admitted, open, app, (target, probe), call_terms);
+    let mut call = Call::new(*admitted, open, app, (target, probe), call_terms);
     if read.asked.head.stream && !read.is_array {
         context.called.set();
     }

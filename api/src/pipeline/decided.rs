@@ -58,7 +58,7 @@ impl<'a> Asking<'a> {
     pub(super) fn end(
         mut self,
         routed: &RoutedRequest,
-        outcome: &Result<Admitted, Refusal>,
+        outcome: &Result<Box<Admitted>, Refusal>,
         wall_us: u64,
     ) -> Option<Box<Decision>> {
         let (mut decision, admission) = (self.decision.take()?, &self.app.admission);

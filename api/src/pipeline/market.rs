@@ -68,7 +68,7 @@ pub(super) async fn ask_with_room(
     app: &App,
     routed: &mut RoutedRequest,
     called: &CalledFlag,
-) -> Result<Admitted, Refusal> {
+) -> Result<Box<Admitted>, Refusal> {
     let pool = routed.read.fit.found.pool.label.clone();
     let mut asking = pin!(ask_with_pings(app, routed, called));
     match tokio::time::timeout(ROOM_AFTER, &mut asking).await {

@@ -10,7 +10,7 @@ use dialects::habits::{PlainRequest, without_litellms};
 use engine::app::App;
 use engine::attempts::Attempts;
 use engine::error::Error;
-use engine::off_reactor::off_reactor;
+use engine::off_reactor::pass_off_reactor;
 use engine::request_context::RequestContext;
 use engine::routing::ResolvedModel;
 use engine::session_names::NamedSession;
@@ -34,7 +34,7 @@ pub(super) async fn read(
     }
     let (body, conversation) = responses::load_conversation(app, route.wire, &caller, context, body).await?;
     let is_array = route.is_array;
-    let (asked, plain) = off_reactor(&body, {
+    let (asked, plain) = pass_off_reactor(&body, {
         let route = route.clone();
         move |body| {
             let asked = Wire::head(&route, body)?;
@@ -100,7 +100,7 @@ pub(super) async fn read(
     attempts.streamed = head.stream;
     if asked.kind.is_none() && (found.pool.targets.len() > 1 || found.pool.accounts.is_some()) {
         let asked = asked.clone();
-        attempts.conversation = off_reactor(&body, move |body| Conversation::of(&asked, body)).await?;
+        attempts.conversation = pass_off_reactor(&body, move |body| Conversation::of(&asked, body)).await?;
     }
     let session = match (&batch, caller.session) {
         (Some(line), _) => line.session().map(Box::new),

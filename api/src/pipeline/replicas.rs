@@ -52,7 +52,7 @@ pub(super) async fn ask_with_pings(
     app: &App,
     routed: &mut RoutedRequest,
     called: &CalledFlag,
-) -> Result<Admitted, Refusal> {
+) -> Result<Box<Admitted>, Refusal> {
     let (read, pool) = (&routed.read, routed.read.fit.found.pool.label.clone());
     let takes_pings = read.attempts.replicas.need.is_some() && read.asked.head.stream && !read.is_array;
     let mut asking = pin!(ask(app, routed));

@@ -5,7 +5,6 @@ use crate::fit::{CostEstimate, estimate_cost};
 use engine::app::App;
 use engine::attempts::{FinalFailure, Needs};
 use engine::error::Error;
-use engine::off_reactor::is_large;
 use engine::request_context::RequestContext;
 use engine::routing::Supplier;
 use std::sync::Arc;
@@ -61,7 +60,7 @@ pub(super) async fn route(
                 tokio::time::sleep(chosen.wait).await;
                 context.outside_us += u64::try_from(chosen.wait.as_micros()).unwrap_or(u64::MAX);
             }
-            if is_large(&read.body)
+            if read.is_written_ahead()
                 && let Err(error) = Box::pin(read.write_ahead(&chosen.target)).await
             {
                 read.attempts.unfit(&chosen, error);

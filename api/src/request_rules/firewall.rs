@@ -9,7 +9,7 @@ use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::app::App;
 use engine::error::Error;
-use engine::off_reactor::off_reactor;
+use engine::off_reactor::pass_off_reactor;
 use engine::request_context::RequestContext;
 use engine::screening::{self, AnswerRules, Outside};
 use std::sync::Arc;
@@ -52,6 +52,6 @@ pub(crate) async fn screened(
     let (changed, answer) = outcome?;
     let Some(changed) = changed else { return Ok((asked, body, answer)) };
     let (body, route) = (app.bodies.memory.own(caller.key_id, changed.into())?, route.clone());
-    let asked = off_reactor(&body, move |body| Wire::head(&route, body)).await??;
+    let asked = pass_off_reactor(&body, move |body| Wire::head(&route, body)).await??;
     Ok((Arc::new(asked), body, answer))
 }

@@ -57,7 +57,7 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
     let (admitted, open) = (app.admission.admit(ask).await.unwrap(), app.journal.intent(intent(number)).unwrap());
     let terms =
         CallTerms { prompt_tokens: 10, used_max: RESERVED, price: price(), cache_write_percent: [100; 2], ..terms };
-    let call = Call::new(admitted, open, app, (&pool.targets[0], None), terms);
+    let call = Call::new(admitted, open, app, (&pool.targets[0], None), Box::new(terms));
     assert!(call.gate().pass());
     call
 }

@@ -31,6 +31,11 @@ impl Repeats {
         self.0[why as usize] < why.most()
     }
 
+    /// Whether it was repeated for this cause.
+    pub fn has(self, why: Repeat) -> bool {
+        self.0[why as usize] > 0
+    }
+
     pub fn note(&mut self, why: Repeat) {
         self.0[why as usize] += 1;
     }

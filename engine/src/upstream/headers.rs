@@ -42,7 +42,7 @@ pub fn kept(headers: &HeaderMap, family: Family, patterns: &[HeaderPattern], hel
     let named: Vec<&str> = named.iter().filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(',')).collect();
     let is_named = |name: &HeaderName| named.iter().any(|other| other.trim().eq_ignore_ascii_case(name.as_str()));
     let mut unknown = Vec::new();
-    let mut kept = HeaderMap::with_capacity(8);
+    let mut kept = HeaderMap::new();
     for (name, value) in headers {
         if never_goes_on(name) || is_named(name) {
             continue;
