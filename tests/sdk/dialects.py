@@ -58,6 +58,8 @@ def reply(**more):
 
 
 TOOLS = [["call_1", "weather", json.dumps(ARGUMENTS)], ["call_2", "weather", "{}"]]
+# The gateway waits out a provider's 429 five times before its client hears of it.
+SOON = [["retry-after-ms", "10"]]
 SCRIPT = {
     "rules": [
         {"body_contains": "case: tools", "reply": reply(tools=TOOLS)},
@@ -71,7 +73,7 @@ SCRIPT = {
             for client, status in [("openai", 500), ("responses", 429), ("anthropic", 503)]
             for model in UPSTREAMS
         ),
-        {"body_contains": "case: too many", "reply": {"act": {"status": {"status": 429, "body": None}}}},
+        {"body_contains": "case: too many", "reply": {"act": {"status": {"status": 429, "body": None}}, "headers": SOON}},
         {"body_contains": "case: fails", "reply": {"act": {"status": {"status": 500, "body": None}}}},
         {"body_contains": "case: bad", "reply": {"act": {"status": {"status": 400, "body": None}}}},
         {"body_contains": "case: hangs", "reply": {"act": "hang"}},
