@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# `make bench-rivals`: the gateway beside those of others that PyPI and npm have, in front of the same mock, in one run. Ours has keys, usage
+# `make bench-rivals`: the gateway beside those of others, in front of the same mock, in one run. Ours has keys, usage
 # rows, and a rate and a budget at the key; theirs what they can do without a database. One that cannot be installed is left out.
 #
 # BENCH_ROUNDS (3), BENCH_CELL (4s), BENCH_RIVALS (a folder that keeps what is installed), LITELLM and PORTKEY (versions), BENCH_PROFILE,
-# BENCH_BIN as in run.sh.
+# BENCH_BIN as in run.sh. AGENTGATEWAY names a program of that gateway, which no registry has.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . "$HERE/nodes.sh"
@@ -56,6 +56,32 @@ start_portkey() {
     wait_for Portkey "${PID[Portkey]}" port_answers "$port"
 }
 
+# start_agentgateway NAME COUNTS: with a key, and rates of requests and of tokens. Unless it COUNTS prompts, as ours does, it charges them
+# only afterwards. It has no setting for the address that it serves on, and takes all.
+start_agentgateway() {
+    local name=$1 counts=$2 port secret=sk-$ADMIN
+    port=$(free_port)
+    cat >"$DIR/$name.yaml" <<YAML
+config: {adminAddr: "127.0.0.1:0", statsAddr: "127.0.0.1:0", readinessAddr: "127.0.0.1:0", enableIpv6: false, logging: {level: error}}
+binds:
+- port: $port
+  listeners:
+  - routes:
+    - policies:
+        apiKey: {mode: strict, keys: [{key: $secret}]}
+        backendAuth: {key: upstream}
+        localRateLimit:
+        - {type: requests, maxTokens: 100000000, tokensPerFill: 100000000, fillInterval: 1s}
+        - {type: tokens, maxTokens: 100000000000, tokensPerFill: 100000000000, fillInterval: 1s}
+      backends:
+      - ai: {name: bench, provider: {openAI: {}}, hostOverride: "$UPSTREAM", tokenize: $counts}
+YAML
+    "$AGENTGATEWAY" --file "$DIR/$name.yaml" >"$DIR/$name.log" 2>&1 &
+    PIDS="$PIDS $!"
+    add "$name" "127.0.0.1:$port" $! "$secret"
+    wait_for "$name" "${PID[$name]}" port_answers "$port"
+}
+
 # measure CELL TARGET ARGS..: appends processor time, p50, p99, answers a second, memory, and requests without a proper answer.
 measure() {
     local cell=$1 target=$2 before ok pid memory=0
@@ -79,6 +105,12 @@ add bare-proxy "$BARE" "$BARE_PID" none
 node single 1 "$DIR/single.db"
 ONE=$(addresses single)
 add Tokligence "${ONE#http://}" "${NODE_PIDS# }" "$(key "$ONE" '{"name":"limited","rpm":100000000,"budget_nano_usd":1000000000000000}')"
+if [ -n "${AGENTGATEWAY:-}" ]; then
+    start_agentgateway agentgateway true
+    start_agentgateway agentgateway-uncounted false
+else
+    say "bench: agentgateway is left out; AGENTGATEWAY=PATH names its program"
+fi
 start_portkey || say "bench: Portkey could not be installed; it needs npm"
 start_litellm || say "bench: LiteLLM could not be installed; it needs python3 with venv"
 
@@ -92,10 +124,10 @@ for ((round = 1; round <= ROUNDS; round++)); do
     done
 done
 
-printf '%-12s %-11s %8s %9s %9s %10s %6s %7s\n' cell gateway "CPU us" "p50 ms" "p99 ms" answers/s MB failed
+printf '%-12s %-22s %8s %9s %9s %10s %6s %7s\n' cell gateway "CPU us" "p50 ms" "p99 ms" answers/s MB failed
 for cell in 1KB agent-100KB 50-pieces; do
     for target in $TARGETS; do
-        printf '%-12s %-11s %8.0f %9.1f %9.1f %10.0f %6.0f %7.0f\n' "$cell" "$target" \
+        printf '%-12s %-22s %8.0f %9.1f %9.1f %10.0f %6.0f %7.0f\n' "$cell" "$target" \
             $(for column in 1 2 3 4 5 6; do median "$column" "$DIR/$cell-$target"; done)
     done
 done
