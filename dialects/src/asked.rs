@@ -10,7 +10,8 @@ use super::{Wire, not_json, splice};
 use crate::chat::{Head, Service};
 use crate::error::Error;
 use crate::kinds::Kind;
-use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, Piece, Tokenizer};
+use crate::stretches::{self, Cuts};
+use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, Piece, TextHash, Tokenizer};
 use memchr::memmem::Finder;
 use serde::Deserialize;
 use simdutf8::basic::from_utf8;
@@ -22,9 +23,6 @@ use std::sync::LazyLock;
 const CHOICES_MAX: u64 = 128;
 /// No model writes more at once; larger numbers are mistakes.
 const OUTPUT_MAX: u64 = 1 << 31;
-
-/// Turns of a conversation are counted, and known again, in stretches of at least so many bytes.
-const STRETCH_BYTES: usize = 4 << 10;
 
 /// A request as read, with the places in the client's bytes that may change.
 #[derive(Clone, Debug)]
@@ -47,8 +45,7 @@ pub struct RequestOutline {
     prompts: Vec<NamedRange>,
     schemas: Vec<NamedRange>,
     others: Vec<NamedRange>,
-    /// Commas between elements of its arrays, at which these fall into stretches. Turns that are added leave the earlier ones as they are.
-    cuts: Vec<usize>,
+    cuts: Cuts,
 }
 
 /// A member at the top, and where its value stands.
@@ -113,8 +110,8 @@ impl<N: Names> Field for KnownTop<N> {
 /// [`Error::Invalid`] names the member that is missing or of a wrong type.
 pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     let text = utf8(body)?;
-    let mut cuts: Vec<usize> = Vec::new();
-    let cut = |at: usize| cuts.extend((at >= cuts.last().unwrap_or(&0) + STRETCH_BYTES).then_some(at));
+    let mut cuts = Cuts::default();
+    let cut = |start, at| cuts.note(body, start, at);
     let members = json::members_with::<KnownTop<N>>(text, cut).map_err(|cause| not_json(&cause))?;
     let mut asked = RequestOutline { cuts, ..RequestOutline::empty(wire, text) };
     let mut has_prompt = false;
@@ -178,7 +175,7 @@ impl RequestOutline {
             prompts: Vec::new(),
             schemas: Vec::new(),
             others: Vec::new(),
-            cuts: Vec::new(),
+            cuts: Cuts::default(),
         }
     }
 
@@ -336,10 +333,10 @@ impl RequestOutline {
     fn count_with(&self, meter: &mut Meter, body: &[u8]) -> u64 {
         let text = |range: &Range<usize>| from_utf8(&body[range.clone()]).unwrap_or_default();
         for (_, prompt) in &self.prompts {
-            for stretch in self.stretches(prompt) {
+            for (stretch, hash) in self.cuts.stretches(prompt) {
                 let count = |meter: &mut Meter| json::written(text(&stretch), &mut |piece| meter.add(piece));
-                if stretch.len() >= STRETCH_BYTES / 2 {
-                    meter.add_known(&body[stretch.clone()], count)
+                if stretch.len() >= stretches::BYTES_MIN / 2 {
+                    meter.add_known(hash.unwrap_or_else(|| TextHash::of(&body[stretch.clone()])), count)
                 } else {
                     count(meter)
                 }
@@ -349,15 +346,6 @@ impl RequestOutline {
             meter.add(Piece::Text(text(schema)));
         }
         meter.tokens().saturating_add(PER_REQUEST)
-    }
-
-    /// A member's value in stretches: itself, or some elements of it each.
-    fn stretches(&self, value: &Range<usize>) -> impl Iterator<Item = Range<usize>> {
-        let place = |at: usize| self.cuts.partition_point(|&cut| cut < at);
-        let cuts = &self.cuts[place(value.start)..place(value.end)];
-        let bracket = usize::from(!cuts.is_empty());
-        let starts = [value.start + bracket].into_iter().chain(cuts.iter().map(|cut| cut + 1));
-        starts.zip(cuts.iter().copied().chain([value.end - bracket])).map(|(start, end)| start..end)
     }
 }
 

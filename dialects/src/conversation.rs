@@ -1,7 +1,7 @@
 //! Tells the requests of one conversation by how it began: agents and SDKs send all of it with each request.
 
 use crate::asked::RequestOutline;
-use crate::fields::{At, elements};
+use crate::fields::At;
 use crate::json;
 use crate::tokens::Piece;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,14 +19,12 @@ impl Conversation {
     /// Reads it out of a request; none where the model sees one text only.
     pub fn of(asked: &RequestOutline, body: &[u8]) -> Option<Self> {
         let list = asked.wire.turns()?;
-        let turns = elements(list, asked.member(body, list)?).ok()?;
-        let first = turns.iter().position(is_users)?;
+        let mut turns = json::first_elements(asked.member(body, list)?).map(|raw| At::new(list, raw));
         let mut hash = DefaultHasher::new();
-        add(&turns[first], &mut hash);
+        add(&turns.find(is_users)?, &mut hash);
         let begun = hash.finish();
-        let answer = turns[first + 1..].iter().find(|turn| !is_users(turn));
-        let answered = answer.map(|answer| {
-            add(answer, &mut hash);
+        let answered = turns.find(|turn| !is_users(turn)).map(|answer| {
+            add(&answer, &mut hash);
             hash.finish()
         });
         Some(Self { begun, answered })

@@ -35,13 +35,13 @@ pub trait Field: Sized {
 /// # Errors
 /// When the text is not one JSON object.
 pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::Error> {
-    members_with(text, |_| {})
+    members_with(text, |_, at| at)
 }
 
-/// The same; `comma` is told where each comma stands between the elements of a member that is an array.
+/// The same; `comma` is that of [`Cursor::value_with`], for each member that is an array.
 pub(crate) fn members_with<F: Field>(
     text: &str,
-    mut comma: impl FnMut(usize),
+    mut comma: impl FnMut(usize, usize) -> usize,
 ) -> Result<Vec<Member<'_, F>>, serde_json::Error> {
     let mut found = Vec::with_capacity(8);
     let mut cursor = Cursor::new(text);
@@ -65,6 +65,12 @@ pub(crate) fn elements<'a>(raw: &'a str, ends: &Ends) -> Option<Vec<&'a str>> {
     let (mut cursor, mut values) = (Cursor::new(raw), Vec::new());
     cursor.array(|cursor| cursor.value_by(ends).map(|value| values.push(value)))?;
     cursor.end().map(|()| values)
+}
+
+/// The values of the sound array that `raw` is, which is gone through only as far as they are asked for; none of anything else.
+pub(crate) fn first_elements(raw: &str) -> impl Iterator<Item = &str> {
+    let mut cursor = Cursor::new(raw.strip_prefix('[').unwrap_or_default());
+    std::iter::from_fn(move || cursor.value().inspect(|_| _ = cursor.comma()))
 }
 
 /// What the string says that `raw` is.

@@ -40,6 +40,7 @@ mod seals;
 mod splice;
 pub mod sse;
 mod stop_words;
+mod stretches;
 pub mod strings;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,8 @@
 
 mod memo;
 
+pub(crate) use memo::{TextHash, hasher};
+
 use crate::json::{self, Written};
 use memo::{BYTES_MIN, Memo};
 use serde::{Deserialize, Serialize};
@@ -104,8 +106,10 @@ impl Tokenizer {
         };
         // A long text is known by how it stands there, so that one which comes again is not even read.
         match written {
-            Written::Plain(text) if text.len() >= BYTES_MIN => MEMO.count(salt, text.as_bytes(), count),
-            Written::Escaped(text) if text.len() >= BYTES_MIN => MEMO.count(salt | ESCAPED, text.as_bytes(), count),
+            Written::Plain(text) if text.len() >= BYTES_MIN => MEMO.count(salt, TextHash::of(text.as_bytes()), count),
+            Written::Escaped(text) if text.len() >= BYTES_MIN => {
+                MEMO.count(salt | ESCAPED, TextHash::of(text.as_bytes()), count)
+            }
             _ => count(),
         }
     }
@@ -210,7 +214,7 @@ impl Meter {
     }
 
     /// Adds what a part of a request came to before, without a look into it; `count` adds the pieces of one that is new.
-    pub(crate) fn add_known(&mut self, part: &[u8], count: impl FnOnce(&mut Self)) {
+    pub(crate) fn add_known(&mut self, part: TextHash, count: impl FnOnce(&mut Self)) {
         if !self.had_room() {
             return;
         }

@@ -87,7 +87,7 @@ impl<'a> Cursor<'a> {
 
     /// Goes past a value, however deep it is; gives it as it stands.
     pub(crate) fn value(&mut self) -> Option<&'a str> {
-        self.value_with(|_| {})
+        self.value_with(|_, at| at)
     }
 
     /// The same, in one step where its end is known.
@@ -98,8 +98,9 @@ impl<'a> Cursor<'a> {
         self.text.get(self.at - length..self.at)
     }
 
-    /// The same; of an array, `comma` is told where each comma between its own elements stands.
-    pub(crate) fn value_with(&mut self, mut comma: impl FnMut(usize)) -> Option<&'a str> {
+    /// The same. Of an array, `comma` is told where that starts and where each comma between its own elements stands; it gives the comma to
+    /// go on from, and vouches for what lies between.
+    pub(crate) fn value_with(&mut self, mut comma: impl FnMut(usize, usize) -> usize) -> Option<&'a str> {
         self.peek()?;
         let start = self.at;
         let mut lists = OpenLists::default();
@@ -127,7 +128,7 @@ impl<'a> Cursor<'a> {
                 match self.peek()? {
                     b',' => {
                         if close == b']' && lists.depth == 1 {
-                            comma(self.at);
+                            self.at = comma(start, self.at);
                         }
                         self.at += 1;
                         if close == b'}' {
