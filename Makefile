@@ -193,7 +193,7 @@ bench: ## measure beside a bare proxy and nginx, in front of the same upstream (
 	bash tests/bench/tokens.sh
 	bash tests/bench/recording.sh
 
-bench-rivals: ## measure beside LiteLLM and Portkey, which are installed from PyPI and npm
+bench-rivals: ## measure beside LiteLLM and Portkey, which are installed from PyPI and npm, and agentgateway (AGENTGATEWAY=PATH)
 	bash tests/bench/rivals.sh
 
 bench-company: ## a year of a million calls in reports and the console, and 100,000 people behind one key (ONLY=year or people: that one)

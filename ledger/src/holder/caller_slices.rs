@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const HOT: u64 = 2;
 
 /// Requests are close to each other within so long: at that pace a slice serves as many as make it worth another.
-const CLOSE_US: u64 = 600_000;
+const CLOSE_US: u64 = 500_000;
 
 /// No slice is larger than this part of what is left of a quota, so that near its end the leader decides on each request.
 const PART: u64 = 16;
@@ -502,7 +502,6 @@ mod tests {
         slices.tick(Boot(400_000), 200_000, &mut next_seq);
         slices.tick(Boot(600_000), 200_000, &mut next_seq);
         assert_eq!(slices.callers.len(), 0);
-        slices.tick(Boot(800_000), 200_000, &mut next_seq);
         assert_eq!(slices.single.len(), 0);
     }
 }

@@ -98,11 +98,11 @@ fn paced(limits: TenantLimits, pause_us: u64) -> (usize, usize) {
 #[test]
 fn a_caller_that_asks_twice_a_second_is_admitted_from_memory_and_a_slower_one_gets_no_slice() {
     let wide = limits(ScopeKind::Key, 100);
-    for pause_us in [250_000, 350_000, 500_000] {
+    for pause_us in [250_000, 350_000, 450_000] {
         let (local, slices) = paced(TenantLimits { concurrent: None, ..wide }, pause_us);
         assert!(local >= 90 && slices <= 60, "every {pause_us} us: {local} in memory, {slices} slices");
     }
-    assert_eq!(paced(wide, 700_000), (0, 0));
+    assert_eq!(paced(wide, 550_000), (0, 0));
     paced(TenantLimits { requests: Some(plenty(3)), concurrent: Some(1), ..wide }, 350_000);
 }
 
