@@ -41,6 +41,7 @@ use engine::attempts::{Attempts, ChosenTarget, FinalFailure, Repeat};
 use engine::batch_line::BatchLine;
 use engine::body::Upload;
 use engine::error::Error;
+use engine::gate::SpareConnection;
 use engine::off_reactor::is_large;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
@@ -88,6 +89,8 @@ struct ReadRequest {
     fit: CostEstimate,
     attempts: Attempts,
     ahead: PreparedRequest,
+    /// What its last call opened, too late for its admission.
+    spare: Option<Box<SpareConnection>>,
     /// What the firewall does with its answer.
     screening: Option<Arc<AnswerRules>>,
     /// The files of its form.

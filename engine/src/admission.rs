@@ -34,6 +34,8 @@ pub struct Ask {
     pub pool: Arc<str>,
     /// How long it may wait in the queue.
     pub max_wait: Duration,
+    /// How long ago it first asked, where it keeps that place in the queue.
+    pub waited: Duration,
     /// What it asks for.
     pub request: Request,
 }
@@ -206,7 +208,10 @@ impl Admission {
             let request = Request { pool: state.pool(&ask.pool)?, ..ask.request.clone() };
             let decision = state.holder.admit(clock_now(), &request);
             let place = match decision {
-                Decision::Wait(id) => Some(shared.take_place(state, id, &request)),
+                Decision::Wait(id) => {
+                    state.holder.backdate(id, u64::try_from(ask.waited.as_micros()).unwrap_or(u64::MAX));
+                    Some(shared.take_place(state, id, &request))
+                }
                 _ => None,
             };
             Some((request, decision, place))

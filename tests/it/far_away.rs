@@ -1,7 +1,7 @@
 //! Providers that take longer to open a connection, or to refuse a key, than an admission holds: as one does across an ocean.
 
 use crate::command::command;
-use crate::rig::{app, begin, idle, replies, sized, usage_rows};
+use crate::rig::{app, begin, idle, replies, served, sized, until, usage_rows, waiting};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -32,7 +32,7 @@ async fn carry(mut caller: TcpStream, tls: TlsAcceptor, upstream: SocketAddr, is
 }
 
 /// A gateway whose model `m` is that upstream, far away.
-async fn app_far_from(upstream: &Upstream, is_proxy: bool) -> TestApp {
+async fn app_far_from(upstream: &Upstream, is_proxy: bool, at_once: u32) -> TestApp {
     let dir = tempfile::tempdir().unwrap();
     let files = Authority::new().unwrap().write_for(dir.path(), "127.0.0.1").unwrap();
     let (cert, key) = (CertificateDer::from_pem_file(&files.cert), PrivateKeyDer::from_pem_file(&files.key));
@@ -46,7 +46,8 @@ async fn app_far_from(upstream: &Upstream, is_proxy: bool) -> TestApp {
             tokio::spawn(carry(caller, tls.clone(), upstream, is_proxy));
         }
     });
-    let far = move |pool: support::Pool| pool.set("base_url", format!("https://{address}/v1")).rps(100).concurrent(20);
+    let far =
+        move |pool: support::Pool| pool.set("base_url", format!("https://{address}/v1")).rps(100).concurrent(at_once);
     let proxy = if is_proxy { format!("http://{address}") } else { "none".to_owned() };
     let app = app().pool("m", far).set("upstream.proxy", proxy).env("SSL_CERT_FILE", files.ca.to_str().unwrap());
     app.start().await.unwrap()
@@ -58,7 +59,7 @@ async fn a_connection_may_take_longer_to_open_than_an_admission_holds() {
         let upstream = Upstream::start().await;
         // No connection is used twice.
         upstream.set(Reply::tokens(2).header("connection", "close"));
-        let app = app_far_from(&upstream, is_proxy).await;
+        let app = app_far_from(&upstream, is_proxy, 20).await;
         for count in [1, 10] {
             let pending = (0..count).map(|_| begin(&app.client, sized("m", "x", 50), &[])).collect();
             for reply in replies(pending).await {
@@ -69,6 +70,22 @@ async fn a_connection_may_take_longer_to_open_than_an_admission_holds() {
         assert!(usage_rows(&app.client, 11).await.iter().all(|row| row["status"] == "ok"));
         idle(&app.client).await;
     }
+}
+
+#[tokio::test]
+async fn a_request_that_was_late_keeps_its_place_in_the_queue() {
+    let upstream = Upstream::start().await;
+    upstream.set(Reply::tokens(2).header("connection", "close").held());
+    let app = app_far_from(&upstream, false, 1).await;
+    let mut pending = vec![begin(&app.client, sized("m", "0", 50), &[])];
+    until(async || upstream.stats().requests == 1).await;
+    for number in 1..6 {
+        pending.push(begin(&app.client, sized("m", &number.to_string(), 50), &[]));
+        waiting(&app.client, number).await;
+    }
+    upstream.open();
+    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert_eq!(served(&upstream), ["0", "1", "2", "3", "4", "5"]);
 }
 
 #[tokio::test]

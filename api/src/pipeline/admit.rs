@@ -5,7 +5,7 @@ use super::{Denied, ReadyRequest, RoutedRequest, market, replicas};
 use crate::quota_room::{self, Asker};
 use engine::admission::{Admission, Admitted, Ask, Path, Refusal};
 use engine::app::App;
-use engine::attempts::{Needs, Targets};
+use engine::attempts::{Needs, Repeat, Targets};
 use engine::request_context::RequestContext;
 use ledger::holder::Request;
 use ledger::model::{Dimension, PoolId, Scope, ScopeKind};
@@ -119,7 +119,9 @@ pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Box<Adm
         weight: read.fit.spend.tokens.saturating_add(read.fit.spend.tokens.saturating_sub(read.fit.prompt_tokens)),
     };
     let max_wait = wait_until.saturating_duration_since(now);
-    let ask = Ask { pool: read.fit.found.pool.label.clone(), max_wait, request };
+    let was_late = read.attempts.repeats.has(Repeat::NewAdmission);
+    let waited = if was_late { read.max_wait.saturating_sub(max_wait) } else { Duration::ZERO };
+    let ask = Ask { pool: read.fit.found.pool.label.clone(), max_wait, waited, request };
     if read.is_for_service() {
         return Box::pin(app.admission.admit(Ask { pool: Admission::service_pool(&ask.pool), ..ask }))
             .await

@@ -83,6 +83,7 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
                 read.attempts.repeats.note(why);
                 if why == Repeat::NewAdmission {
                     read.attempts.keep(&chosen, call.take_probe());
+                    read.spare = call.gate().lock().spare.take();
                 }
                 call.end(Ending::Unread);
                 return Ok(Turn::Again(read));
@@ -172,6 +173,7 @@ async fn send(
     app.metrics.left_out(&left_out);
     (context.left_out, context.changed) = (left_out, changed);
     let deadline = read.attempts.deadline(read.fit.found.pool.request_max);
+    let spare = read.spare.take();
     let (read, pool) = (&*read, &read.fit.found.pool);
     let replica = read.attempts.replicas.at.as_deref();
     if let Some(replica) = replica {
@@ -205,6 +207,9 @@ async fn send(
         Error::JournalUnavailable
     })?;
     let mut call = Call::new(*admitted, open, app, (target, probe), call_terms);
+    if spare.is_some() {
+        call.gate().lock().spare = spare;
+    }
     if read.asked.head.stream && !read.is_array {
         context.called.set();
     }

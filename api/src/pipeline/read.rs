@@ -133,6 +133,7 @@ pub(super) async fn read(
         fit,
         attempts,
         ahead: PreparedRequest::default(),
+        spare: None,
         screening,
         upload,
         line,

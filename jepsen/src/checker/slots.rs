@@ -3,7 +3,7 @@
 //! A slot is taken a little longer than its call runs: whoever waits gets it by messages, which on a busy machine take their time. How long
 //! they take is seen in requests that wait for nobody, and no more than that is granted. A slot whose node is lost or cut off stays taken
 //! until the node is back: nobody else can know that the call has ended. That of a machine without power stays taken for as long as a
-//! call may last: nothing closed its connections, and an upstream may go on.
+//! call may last, by the ledger's time: nothing closed its connections, and an upstream may go on.
 
 use crate::db::REQUEST_MS_MAX;
 use crate::history::{Arrival, Folded, POWER_LOSS};
@@ -84,9 +84,20 @@ fn free_us(history: &Folded, call: &Arrival) -> u64 {
     let lost = of_node.filter(|fault| is_lost(fault.from_us, fault.to_us.unwrap_or(u64::MAX)));
     let known_us = lost.map(|fault| {
         let back_us = fault.to_us.unwrap_or(u64::MAX).saturating_add(HEARD_US);
-        if fault.nemesis == POWER_LOSS { back_us.saturating_add(REQUEST_MS_MAX * 1_000) } else { back_us }
+        if fault.nemesis == POWER_LOSS { by_ledger_us(history, back_us, REQUEST_MS_MAX * 1_000) } else { back_us }
     });
     known_us.max().unwrap_or(ended_us)
+}
+
+/// When so much of the ledger's time has passed from a moment on. It stands still while a majority is gone.
+fn by_ledger_us(history: &Folded, from_us: u64, span_us: u64) -> u64 {
+    let majority = history.header.nodes / 2 + 1;
+    let stops = history.faults.iter().filter(|fault| fault.from_us >= from_us && fault.nodes.len() as u64 >= majority);
+    stops.fold(from_us.saturating_add(span_us), |until_us, fault| match fault.to_us {
+        _ if fault.from_us >= until_us => until_us,
+        Some(to_us) => until_us.saturating_add(to_us - fault.from_us + HEARD_US),
+        None => u64::MAX,
+    })
 }
 
 #[cfg(test)]
@@ -140,6 +151,10 @@ mod tests {
         assert_eq!(taken(&history, 2), [(10, 100 + HEARD_US, 1)]);
         history.faults[0].nemesis = POWER_LOSS.into();
         assert_eq!(taken(&history, 2), [(10, 100 + HEARD_US + REQUEST_MS_MAX * 1_000, 1)]);
+        for from_us in [1_000_000, 20_000_000] {
+            history.faults.push(Fault { nodes: vec![1], from_us, to_us: Some(from_us + 7), ..Fault::default() });
+        }
+        assert_eq!(taken(&history, 2), [(10, 107 + 2 * HEARD_US + REQUEST_MS_MAX * 1_000, 1)]);
         history.faults[0].nodes = vec![2];
         assert_eq!(taken(&history, 2), [(10, 40, 1)]);
     }

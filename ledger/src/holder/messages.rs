@@ -94,6 +94,13 @@ impl LeaseHolder {
         })
     }
 
+    /// A request that has just come to wait did so before, for so long, and was too late for what it was granted: it keeps its place.
+    pub fn backdate(&mut self, id: WaitId, waited_us: u64) {
+        if let Some(waiting) = self.waiting.get_mut(&id) {
+            waiting.since = Boot(waiting.since.0.saturating_sub(waited_us));
+        }
+    }
+
     /// The waiting requests that the leader may not know. Each is named again after a while, since the leader may have forgotten it,
     /// or its decision may have been lost.
     fn requests_to_name(&mut self, now: Boot) -> Vec<QueuedRequest> {
