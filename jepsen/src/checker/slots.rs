@@ -3,7 +3,7 @@
 //! A slot is taken a little longer than its call runs: whoever waits gets it by messages, which on a busy machine take their time. How long
 //! they take is seen in requests that wait for nobody, and no more than that is granted. A slot whose node is lost or cut off stays taken
 //! until the node is back: nobody else can know that the call has ended. That of a machine without power stays taken for as long as a
-//! call may last, by the ledger's time: nothing closed its connections, and an upstream may go on.
+//! call may last: nothing closed its connections, and an upstream may go on.
 
 use crate::db::REQUEST_MS_MAX;
 use crate::history::{Arrival, Folded, POWER_LOSS};
@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 
 /// A node that was cut off hears and tells of ends so soon after it is back.
 const HEARD_US: u64 = 500_000;
+/// A call may begin until its node's lease ends. While a majority has no power the ledger's time stands still, so that all of a lease is left
+/// when it is back.
+const LEASE_US: u64 = 2_500_000;
 /// The way of a request is told for spans of this length.
 const SPAN_US: u64 = 5_000_000;
 /// A machine on which a request that waits for nobody takes longer says nothing of slots.
@@ -83,21 +86,14 @@ fn free_us(history: &Folded, call: &Arrival) -> u64 {
     let of_node = history.faults.iter().filter(|fault| fault.nodes.contains(&op.node));
     let lost = of_node.filter(|fault| is_lost(fault.from_us, fault.to_us.unwrap_or(u64::MAX)));
     let known_us = lost.map(|fault| {
-        let back_us = fault.to_us.unwrap_or(u64::MAX).saturating_add(HEARD_US);
-        if fault.nemesis == POWER_LOSS { by_ledger_us(history, back_us, REQUEST_MS_MAX * 1_000) } else { back_us }
+        let after_us = match (fault.nemesis == POWER_LOSS, fault.nodes.len() as u64 > history.header.nodes / 2) {
+            (false, _) => HEARD_US,
+            (true, false) => HEARD_US + REQUEST_MS_MAX * 1_000,
+            (true, true) => LEASE_US + REQUEST_MS_MAX * 1_000,
+        };
+        fault.to_us.unwrap_or(u64::MAX).saturating_add(after_us)
     });
     known_us.max().unwrap_or(ended_us)
-}
-
-/// When so much of the ledger's time has passed from a moment on. It stands still while a majority is gone.
-fn by_ledger_us(history: &Folded, from_us: u64, span_us: u64) -> u64 {
-    let majority = history.header.nodes / 2 + 1;
-    let stops = history.faults.iter().filter(|fault| fault.from_us >= from_us && fault.nodes.len() as u64 >= majority);
-    stops.fold(from_us.saturating_add(span_us), |until_us, fault| match fault.to_us {
-        _ if fault.from_us >= until_us => until_us,
-        Some(to_us) => until_us.saturating_add(to_us - fault.from_us + HEARD_US),
-        None => u64::MAX,
-    })
 }
 
 #[cfg(test)]
@@ -149,12 +145,10 @@ mod tests {
         let mut history = history(0, &[(10, 40)]);
         history.faults = vec![Fault { nodes: vec![1], from_us: 30, to_us: Some(100), ..Fault::default() }];
         assert_eq!(taken(&history, 2), [(10, 100 + HEARD_US, 1)]);
-        history.faults[0].nemesis = POWER_LOSS.into();
+        (history.faults[0].nemesis, history.header.nodes) = (POWER_LOSS.into(), 3);
         assert_eq!(taken(&history, 2), [(10, 100 + HEARD_US + REQUEST_MS_MAX * 1_000, 1)]);
-        for from_us in [1_000_000, 20_000_000] {
-            history.faults.push(Fault { nodes: vec![1], from_us, to_us: Some(from_us + 7), ..Fault::default() });
-        }
-        assert_eq!(taken(&history, 2), [(10, 107 + 2 * HEARD_US + REQUEST_MS_MAX * 1_000, 1)]);
+        history.header.nodes = 1;
+        assert_eq!(taken(&history, 2), [(10, 100 + LEASE_US + REQUEST_MS_MAX * 1_000, 1)]);
         history.faults[0].nodes = vec![2];
         assert_eq!(taken(&history, 2), [(10, 40, 1)]);
     }
