@@ -4,7 +4,8 @@
 #
 # BENCH_ROUNDS (5; 0 measures memory only), BENCH_REQUESTS (20000 a cell at concurrency 64; a fifth of it at 1), BENCH_QUEUED (10000),
 # BENCH_STREAMS (2000), BENCH_TOKENIZER (o200k_base), BENCH_PROFILE (dist), BENCH_BIN to measure the programs of a folder and build nothing,
-# BENCH_STRICT=1 to fail when an aim is missed.
+# BENCH_STRICT=1 to fail when an aim is missed, BENCH_HALF for the requests a second of half load: paced requests cost more than those that
+# follow each other, and two cores with the clients and the mock on them may not keep up with half as many.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . "$HERE/memory.sh"
@@ -82,6 +83,7 @@ round() {
     beside_bare "$1" many "$MANY" "$MANY_PID" "$REQUESTS" $small -c 64 --api-keys "$DIR/busy.keys"
     beside_bare "$1" limited-keys "$LIMITED" "$LIMITED_PID" "$REQUESTS" $small -c 64 --api-keys "$DIR/limited.keys"
     half=$(awk "BEGIN {printf \"%d\", $(number "$DIR/1k-c64-gateway-$1.json" requests_per_sec) / 2}")
+    half=${BENCH_HALF:-$half}
     beside_bare "$1" half-load "$GATEWAY" "$GATEWAY_PID" $((2 * half)) $small --rate "$half"
     beside_bare "$1" paced-streams "$GATEWAY" "$GATEWAY_PID" "$STREAMS" $small -c "$STREAMS" --stream --max-tokens "$PACED"
 }
