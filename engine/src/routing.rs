@@ -91,7 +91,7 @@ pub struct Pool {
     /// Whether a stream may take longer, as long as events come.
     pub streams_last: bool,
     pub limits: ledger::model::PoolLimits,
-    /// Of its configuration, without secrets.
+    /// A hash of the model's name and serialized settings, which exclude API keys.
     pub fingerprint: [u8; 32],
 }
 
@@ -230,7 +230,7 @@ impl Pool {
             request_max: pool.request_max(),
             streams_last: pool.max_request_ms == 0,
             limits: pool.limits(),
-            fingerprint: Sha256::digest(format!("{label} {pool:?}")).into(),
+            fingerprint: Sha256::digest(serde_json::to_vec(&(label, pool)).map_err(|cause| cause.to_string())?).into(),
         })
     }
 

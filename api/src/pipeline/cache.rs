@@ -1,6 +1,8 @@
 //! A part of the second step, for keys and teams that have an answer cache: looks whether the same was asked before. A request whose answer is
 //! there goes on as any other, to a target that is the cache, so that it is admitted, charged and written down.
 
+mod key;
+
 use super::ReadRequest;
 use crate::relay::{CacheStep, Keeper};
 use ::firewall::rules::For;
@@ -16,17 +18,6 @@ use http::HeaderMap;
 use http::header::CACHE_CONTROL;
 use sha2::{Digest, Sha256};
 use store::cache_terms::CacheTerms;
-
-/// Headers that a provider gets and that change no answer, by their beginnings.
-const WITHOUT_EFFECT: [&str; 7] = [
-    "traceparent",
-    "tracestate",
-    "user-agent",
-    "content-type",
-    "x-stainless-",
-    "x-client-request-id",
-    "x-goog-api-client",
-];
 
 /// Looks, and notes for the reply what came of it. `said` is the request before the firewall changed it, whose own values are in the answer.
 pub(super) async fn look(app: &App, read: &mut ReadRequest, said: (&HeaderMap, &Bytes), context: &mut RequestContext) {
@@ -77,21 +68,12 @@ async fn find(
 
 /// All beside its body that the answer to a request depends on; none where the firewall's rules changed while it was looked at.
 fn around(app: &App, read: &ReadRequest, terms: &CacheTerms, screened_by: u64) -> Option<Sha256> {
-    let (caller, asked, found, in_force) = (&read.caller, &read.asked, &read.fit.found, app.firewall.now());
+    let in_force = app.firewall.now();
     if in_force.document.as_ref().map_or(0, |document| document.number) != screened_by {
         return None;
     }
-    let own = For::Key(caller.key_id);
+    let own = For::Key(read.caller.key_id);
     let mut rules = in_force.document.iter().flat_map(|document| document.rules.rules.values());
     let has_own_rules = rules.any(|rule| rule.modes.contains_key(&own) || rule.allow_for.contains_key(&own));
-    let headers =
-        read.headers.iter().filter(|(name, _)| !WITHOUT_EFFECT.iter().any(|start| name.as_str().starts_with(start)));
-    let mut headers: Vec<_> = headers.map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-    headers.sort_by_key(|(name, _)| *name);
-    let whose = (terms.scope.id, terms.begun_at, caller.team, has_own_rules.then_some(caller.key_id));
-    let rights = (&caller.models, caller.scopes, caller.regions(), screened_by);
-    let route = (asked.wire, asked.kind.map(|kind| kind.name), asked.head.stream, read.is_array, &asked.head.model);
-    let model = (&found.model, found.pool.fingerprint, env!("CARGO_PKG_VERSION"));
-    let files = read.upload.as_ref().map(|upload| upload.digest);
-    Some(Sha256::new().chain_update(format!("{whose:?}{rights:?}{route:?}{model:?}{headers:?}{files:?}\n")))
+    Some(key::hasher(read, terms, screened_by, has_own_rules))
 }

@@ -1,0 +1,120 @@
+//! Builds the response cache key from everything, other than the request body, that a response depends on.
+//!
+//! The request types are destructured without `..`, so a new field does not compile until it is either hashed or ignored here.
+
+use crate::pipeline::ReadRequest;
+use dialects::Wire;
+use dialects::chat::Head;
+use http::HeaderMap;
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use store::cache_terms::CacheTerms;
+
+/// Prefixes of headers that reach the provider but never change its response.
+const WITHOUT_EFFECT: [&str; 7] = [
+    "traceparent",
+    "tracestate",
+    "user-agent",
+    "content-type",
+    "x-stainless-",
+    "x-client-request-id",
+    "x-goog-api-client",
+];
+
+/// The hashed fields. They are encoded as JSON, which keeps adjacent values apart.
+#[derive(Serialize)]
+struct KeyFields<'a> {
+    gateway_version: &'static str,
+    cache_owner: [u8; 16],
+    cache_cleared_at: u64,
+    team: Option<[u8; 16]>,
+    /// The API key, if the firewall has rules for that key alone.
+    key_with_rules: Option<[u8; 16]>,
+    allowed_models: Vec<&'a str>,
+    scopes: Vec<&'static str>,
+    regions: Option<&'a [String]>,
+    firewall_version: u64,
+    format: &'static str,
+    endpoint: Option<&'static str>,
+    is_stream: bool,
+    is_array: bool,
+    requested_model: &'a str,
+    resolved_model: &'a str,
+    model_settings: [u8; 32],
+    headers: Vec<(&'a str, &'a [u8])>,
+    files: Option<[u8; 32]>,
+}
+
+/// Returns a hasher that contains every part of the key except the request body, which the caller appends.
+pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u64, has_key_rules: bool) -> Sha256 {
+    let ReadRequest {
+        caller,
+        headers,
+        asked,
+        is_array,
+        fit,
+        upload,
+        // The body is hashed as the client sent it, before the firewall changed it.
+        body: _,
+        // Requests that read or write a stored conversation bypass the cache.
+        conversation: _,
+        // The firewall version and `key_with_rules` identify these rules.
+        screening: _,
+        // These fields decide when and where the request runs, and who pays for it.
+        session: _,
+        priority: _,
+        max_wait: _,
+        wait_until: _,
+        attempts: _,
+        ahead: _,
+        renewal: _,
+        checkout: _,
+        line: _,
+        cache: _,
+        batch: _,
+    } = read;
+    // Gemini has the model and the stream flag in the path. The other fields always come from the body.
+    let Head { model, stream, wants_usage: _, output_max: _, choices: _, thinking: _, service: _ } = &asked.head;
+    let CacheTerms { scope, begun_at, ttl_s: _, price_percent: _, models: _ } = terms;
+    let fields = KeyFields {
+        gateway_version: env!("CARGO_PKG_VERSION"),
+        cache_owner: scope.id,
+        cache_cleared_at: *begun_at,
+        team: caller.team,
+        key_with_rules: has_key_rules.then_some(caller.key_id),
+        allowed_models: caller.models.iter().collect(),
+        scopes: caller.scopes.names().collect(),
+        regions: caller.regions().map(|regions| &regions[..]),
+        firewall_version,
+        format: format_name(asked.wire),
+        endpoint: asked.kind.map(|kind| kind.name),
+        is_stream: *stream,
+        is_array: *is_array,
+        requested_model: model,
+        resolved_model: &fit.found.model,
+        model_settings: fit.found.pool.fingerprint,
+        headers: effective_headers(headers),
+        files: upload.as_ref().map(|upload| upload.digest),
+    };
+    Sha256::new().chain_update(serde_json::to_vec(&fields).expect("strings, numbers and lists always serialize"))
+}
+
+/// Returns the headers that can change a response, sorted by name. Values of one header keep their order.
+fn effective_headers(headers: &HeaderMap) -> Vec<(&str, &[u8])> {
+    let mut effective: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    effective.retain(|(name, _)| !WITHOUT_EFFECT.iter().any(|prefix| name.starts_with(prefix)));
+    effective.sort_by_key(|(name, _)| *name);
+    effective
+}
+
+fn format_name(wire: Wire) -> &'static str {
+    match wire {
+        Wire::Chat => "chat",
+        Wire::Responses => "responses",
+        Wire::Anthropic => "anthropic",
+        Wire::Gemini => "gemini",
+        Wire::Embeddings => "embeddings",
+        Wire::GeminiEmbed => "gemini_embed",
+        Wire::GeminiEmbedBatch => "gemini_embed_batch",
+    }
+}
