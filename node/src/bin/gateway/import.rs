@@ -2,6 +2,7 @@
 
 mod models;
 mod people;
+mod providers;
 mod secrets;
 mod source;
 mod verdicts;

@@ -1,41 +1,16 @@
 //! Models of a LiteLLM proxy, from its file and its pages, as tables of `provider.local`; with their other names, fallbacks and prices.
 
+use super::providers::{Destination, Skipped, destination};
 use super::source::Source;
 use super::verdicts::Verdicts;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// What begins a model's name at LiteLLM, and where such models are for those who speak OpenAI's dialect. Source: the providers' own manuals, and
-/// `litellm/constants.py` of litellm 1.108 for the prefixes and the variables with their keys.
-const COMPATIBLE: [(&str, &str, &str); 20] = [
-    ("groq", "https://api.groq.com/openai/v1", "GROQ_API_KEY"),
-    ("mistral", "https://api.mistral.ai/v1", "MISTRAL_API_KEY"),
-    ("deepseek", "https://api.deepseek.com/v1", "DEEPSEEK_API_KEY"),
-    ("together_ai", "https://api.together.xyz/v1", "TOGETHERAI_API_KEY"),
-    ("openrouter", "https://openrouter.ai/api/v1", "OPENROUTER_API_KEY"),
-    ("xai", "https://api.x.ai/v1", "XAI_API_KEY"),
-    ("perplexity", "https://api.perplexity.ai", "PERPLEXITYAI_API_KEY"),
-    ("fireworks_ai", "https://api.fireworks.ai/inference/v1", "FIREWORKS_AI_API_KEY"),
-    ("cerebras", "https://api.cerebras.ai/v1", "CEREBRAS_API_KEY"),
-    ("nvidia_nim", "https://integrate.api.nvidia.com/v1", "NVIDIA_NIM_API_KEY"),
-    ("deepinfra", "https://api.deepinfra.com/v1/openai", "DEEPINFRA_API_KEY"),
-    ("sambanova", "https://api.sambanova.ai/v1", "SAMBANOVA_API_KEY"),
-    ("ollama", "http://localhost:11434/v1", ""),
-    ("ollama_chat", "http://localhost:11434/v1", ""),
-    ("openai_like", "", ""),
-    ("custom_openai", "", ""),
-    ("hosted_vllm", "", "HOSTED_VLLM_API_KEY"),
-    ("vllm", "", ""),
-    ("lm_studio", "", "LM_STUDIO_API_KEY"),
-    ("litellm_proxy", "", "LITELLM_PROXY_API_KEY"),
-];
-
 /// Settings of a deployment that say how LiteLLM itself works.
-const OF_LITELLM: [&str; 12] = [
+const OF_LITELLM: [&str; 11] = [
     "max_retries",
     "num_retries",
     "use_xai_oauth",
-    "use_litellm_proxy",
     "use_in_pass_through",
     "allow_client_keepalive_override",
     "merge_reasoning_content_in_choices",
@@ -223,11 +198,6 @@ fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Dep
         let deployment = Deployment { params: table(&one["litellm_params"]), info: table(&one["model_info"]) };
         all.entry(one["model_name"].as_str().unwrap_or_default().to_owned()).or_default().push(deployment);
     }
-    let credentials: BTreeMap<&str, &Value> = source
-        .rows("LiteLLM_CredentialsTable")
-        .iter()
-        .filter_map(|row| Some((row["credential_name"].as_str()?, &row["credential_values"])))
-        .collect();
     for row in source.rows("LiteLLM_ProxyModelTable") {
         let name = row["model_name"].as_str().unwrap_or_default();
         let of = format!("model {name}");
@@ -235,14 +205,7 @@ fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Dep
             said.left_out(&of, "blocked", "it is not served there either");
             continue;
         }
-        let open = |sealed: &Map<String, Value>| -> Option<Map<String, Value>> {
-            let opened = sealed.iter().map(|(key, value)| match value.as_str() {
-                Some(text) => Some((key.clone(), source.opened(text)?.into())),
-                None => Some((key.clone(), value.clone())),
-            });
-            opened.collect()
-        };
-        let Some(mut params) = open(&table(&row["litellm_params"])) else {
+        let Some(params) = decrypted(source, &row["litellm_params"]) else {
             let why = if source.has_salt() { "another key sealed it" } else { "the key is not known here" };
             said.by_hand(
                 &of,
@@ -251,15 +214,52 @@ fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Dep
             );
             continue;
         };
-        let credential =
-            params.get("litellm_credential_name").and_then(Value::as_str).and_then(|name| credentials.get(name));
-        if let Some(values) = credential.and_then(|values| open(&table(values))) {
-            values.into_iter().for_each(|(key, value)| _ = params.entry(key).or_insert(value));
-        }
         all.entry(name.to_owned()).or_default().push(Deployment { params, info: table(&row["model_info"]) });
     }
     all.remove("");
     all
+}
+
+/// Decrypts the strings of a table from the proxy's database. Returns `None` if any of them cannot be decrypted.
+fn decrypted(source: &Source, table: &Value) -> Option<Map<String, Value>> {
+    let opened = table.as_object().into_iter().flatten().map(|(key, value)| match value.as_str() {
+        Some(text) => Some((key.clone(), source.opened(text)?.into())),
+        None => Some((key.clone(), value.clone())),
+    });
+    opened.collect()
+}
+
+/// Returns a deployment's parameters merged with its named credential, which takes precedence, and the router's defaults.
+fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<String, Value>, Skipped> {
+    let mut params = deployment.params.clone();
+    let name = params.get("litellm_credential_name").and_then(Value::as_str);
+    if let Some(name) = name.filter(|name| !name.is_empty()) {
+        let has_name = |row: &&Value| row["credential_name"] == name;
+        let in_file =
+            source.file.get("credential_list").and_then(Value::as_array).and_then(|list| list.iter().find(has_name));
+        let values = match in_file {
+            Some(credential) => credential["credential_values"].as_object().cloned(),
+            None => {
+                let stored = source.rows("LiteLLM_CredentialsTable").iter().find(has_name);
+                stored.and_then(|row| decrypted(source, &row["credential_values"]))
+            }
+        };
+        let values = values.ok_or_else(|| Skipped {
+            field: "litellm_credential_name",
+            reason: format!(
+                "The credential `{name}` cannot be read. Import again with --database and LITELLM_SALT_KEY"
+            ),
+        })?;
+        params.extend(values.into_iter().filter(|(_, value)| !value.is_null()));
+    }
+    let router = source.section("router_settings");
+    for field in ["api_base", "api_key"] {
+        let default = router.get("default_litellm_params").and_then(|defaults| defaults.get(field));
+        if let Some(default) = default.filter(|_| params.get(field).is_none_or(Value::is_null)) {
+            params.insert(field.to_owned(), default.clone());
+        }
+    }
+    Ok(params)
 }
 
 /// A deployment as a target; none where it cannot be one.
@@ -269,91 +269,31 @@ fn target(
     (of, label): (&str, &str),
     said: &mut Verdicts,
 ) -> Option<Map<String, Value>> {
-    let params = &deployment.params;
-    let whole = source.resolved(params.get("model")?).ok()?;
-    let text = |field: &str| params.get(field).map(|value| source.resolved(value));
-    let (prefix, rest) = whole.split_once('/').unwrap_or(("", &whole));
-    let base = match text("api_base").or_else(|| text("base_url")) {
-        Some(Err(variable)) => {
-            said.by_hand(of, "api_base", format!("{variable} is not set here: set it, and import again"));
+    let resolved = effective_params(source, deployment)
+        .and_then(|params| destination(source, &params, label).map(|destination| (params, destination)));
+    let (params, Destination { provider, model, url, note }) = match resolved {
+        Ok(resolved) => resolved,
+        Err(Skipped { field, reason }) => {
+            said.by_hand(of, field, format!("Not imported. {reason}"));
             return None;
         }
-        Some(Ok(base)) => Some(base),
-        None => None,
     };
-    let (mut dialect, mut model, mut variable) = ("openai", rest, "OPENAI_API_KEY");
-    let mut url = base.clone().unwrap_or_else(|| "https://api.openai.com/v1".to_owned());
-    match prefix {
-        "openai" => {}
-        "anthropic" => {
-            (dialect, variable) = ("anthropic", "ANTHROPIC_API_KEY");
-            url = base.unwrap_or_else(|| "https://api.anthropic.com/v1".to_owned());
-        }
-        "gemini" => {
-            (dialect, variable) = ("gemini", "GEMINI_API_KEY");
-            url = base.unwrap_or_else(|| "https://generativelanguage.googleapis.com/v1beta".to_owned());
-        }
-        "azure" => {
-            let Some(base) = base else {
-                said.by_hand(of, "api_base", "it is missing: name the address of the resource, and import again");
-                return None;
-            };
-            variable = "AZURE_API_KEY";
-            let base = base.trim_end_matches('/');
-            url = if base.contains("/openai") { base.to_owned() } else { format!("{base}/openai/v1") };
-            said.near(
-                of,
-                "api_version",
-                format!(
-                    "Azure's `v1` address needs none; `gateway model test {}` tries it",
-                    store::written::word(label)
-                ),
-            );
-        }
-        "" if params.get("custom_llm_provider").is_none() => {
-            // LiteLLM knows such names; the vendors' own say here whose they are.
-            model = &whole;
-            if whole.starts_with("claude") {
-                (dialect, url) = ("anthropic", base.unwrap_or_else(|| "https://api.anthropic.com/v1".to_owned()));
-                variable = "ANTHROPIC_API_KEY";
-            } else if whole.starts_with("gemini") {
-                (dialect, variable) = ("gemini", "GEMINI_API_KEY");
-                url = base.unwrap_or_else(|| "https://generativelanguage.googleapis.com/v1beta".to_owned());
-            }
-        }
-        _ => match COMPATIBLE.iter().find(|(name, ..)| *name == prefix) {
-            Some((_, address, key)) => {
-                let is_ollama = prefix.starts_with("ollama");
-                let own = base.map(|base| if is_ollama { format!("{}/v1", base.trim_end_matches('/')) } else { base });
-                (url, variable) = (own.unwrap_or_else(|| (*address).to_owned()), key);
-                if url.is_empty() {
-                    said.by_hand(of, "api_base", "it is missing: name the address, and import again");
-                    return None;
-                }
-            }
-            None if let Some(auth) = cloud_of(prefix) => {
-                let command = format!("gateway model add {} --auth {auth}", store::written::word(label));
-                said.by_hand(
-                    of,
-                    "model",
-                    format!("`{command}` adds it, with its name and region there: see docs/clouds.md"),
-                );
-                return None;
-            }
-            None => {
-                said.by_hand(of, "model", format!("`{prefix}` has no counterpart yet; what speaks OpenAI's dialect is added by `gateway model add`"));
-                return None;
-            }
-        },
+    if let Some(note) = note {
+        said.near(of, "api_base", note);
     }
+    if provider.name == "azure" {
+        let command = format!("gateway model test {}", store::written::word(label));
+        said.near(of, "api_version", format!("Azure's `v1` address needs none; `{command}` tries it"));
+    }
+    let dialect = provider.dialect();
     said.exact(of, "model", format!("{dialect} at its address"));
     let mut target = Map::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
     // A pattern asks for what stood in the place of the star.
     if model != label {
         target.insert("upstream_model".to_owned(), model.into());
     }
-    let key = text("api_key")
-        .unwrap_or_else(|| source.resolved(&format!("os.environ/{variable}").into()).or(Ok(String::new())));
+    let own_key = params.get("api_key").filter(|key| !key.is_null());
+    let key = own_key.map_or_else(|| provider.inherited_key(source), |key| source.resolved(key));
     match key {
         Ok(key) if key.is_empty() => {}
         Ok(key) => {
@@ -370,7 +310,7 @@ fn target(
             );
         }
     }
-    numbers(params, &mut target, of, said);
+    numbers(&params, &mut target, of, said);
     Some(target)
 }
 
@@ -385,7 +325,13 @@ fn numbers(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &st
             "weight" => ("weight", number),
             "max_tokens" => ("default_max_tokens", number),
             "timeout" => ("max_request_ms", number * 1_000.0),
-            "model" | "api_key" | "api_base" | "base_url" | "api_version" | "custom_llm_provider" => continue,
+            "model"
+            | "api_key"
+            | "api_base"
+            | "base_url"
+            | "api_version"
+            | "custom_llm_provider"
+            | "use_litellm_proxy" => continue,
             name if name.contains("_cost") => continue,
             name if OF_LITELLM.contains(&name) => {
                 if !matches!(value, Value::Bool(false)) && name != "litellm_credential_name" {
@@ -443,10 +389,4 @@ fn settings(source: &Source, said: &mut Verdicts) {
 pub(super) fn texts(value: &Value) -> Vec<String> {
     let items = value.as_array().into_iter().flatten();
     items.filter_map(|item| item.as_str().map(str::to_owned)).collect()
-}
-
-/// The `auth` of the cloud that LiteLLM calls so.
-fn cloud_of(prefix: &str) -> Option<&'static str> {
-    let clouds = [("vertex_ai", "google"), ("azure_ai", "azure"), ("bedrock", "aws")];
-    clouds.into_iter().find(|(start, _)| prefix.starts_with(start)).map(|(_, auth)| auth)
 }

@@ -36,8 +36,8 @@ pub(super) struct Source {
     /// Its file.
     pub(super) file: Map<String, Value>,
     tables: BTreeMap<&'static str, Vec<Value>>,
-    /// Variables that the proxy keeps in its database.
-    variables: BTreeMap<String, String>,
+    /// The variables in the proxy's database. A value is `None` if it cannot be decrypted.
+    variables: BTreeMap<String, Option<String>>,
     salt: Option<Salt>,
 }
 
@@ -86,9 +86,8 @@ impl Source {
         self.salt = secret.or_else(master).map(|secret| Salt::of(&secret));
         let stored = self.config("environment_variables").cloned().unwrap_or_default();
         for (name, value) in stored {
-            if let Some(value) = value.as_str().and_then(|value| self.opened(value)) {
-                self.variables.insert(name, value);
-            }
+            let value = value.as_str().and_then(|value| self.opened(value));
+            self.variables.insert(name, value);
         }
         Ok(())
     }
@@ -128,9 +127,27 @@ impl Source {
     pub(super) fn resolved(&self, value: &Value) -> Result<String, String> {
         let text = value.as_str().unwrap_or_default();
         let Some(name) = text.strip_prefix(OF_ENVIRONMENT) else { return Ok(text.to_owned()) };
-        let own = self.file.get("environment_variables").and_then(|own| own[name].as_str()).map(str::to_owned);
-        let found = std::env::var(name).ok().or(own).or_else(|| self.variables.get(name).cloned());
-        found.ok_or_else(|| name.to_owned())
+        self.variable(name)?.ok_or_else(|| name.to_owned())
+    }
+
+    /// Returns a variable as the proxy sees it: `environment_variables` replaces the environment.
+    ///
+    /// # Errors
+    /// Returns the name of the variable to set here, if the source defines a value that cannot be read.
+    pub(super) fn variable(&self, name: &str) -> Result<Option<String>, String> {
+        let outside_file = |name: &str| match (self.variables.get(name), std::env::var(name).ok()) {
+            (Some(Some(stored)), _) => Ok(Some(stored.clone())),
+            (Some(None), None) => Err(name.to_owned()),
+            (_, value) => Ok(value),
+        };
+        match self.file.get("environment_variables").and_then(|variables| variables.get(name)) {
+            None | Some(Value::Null) => outside_file(name),
+            Some(Value::String(text)) => match text.strip_prefix(OF_ENVIRONMENT) {
+                Some(other) => outside_file(other)?.map(Some).ok_or_else(|| other.to_owned()),
+                None => Ok(Some(text.clone())),
+            },
+            Some(other) => Ok(Some(other.to_string())),
+        }
     }
 }
 
@@ -139,26 +156,51 @@ fn read_yaml(path: &Path) -> Result<Map<String, Value>, Failure> {
     let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
     let text = crate::sheet::decoded(&bytes).map_err(wrong)?;
     let mut documents = YamlLoader::load_from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    match documents.pop().map(json) {
+    match documents.pop().map(json).transpose().map_err(|why| wrong(why.to_owned()))? {
         Some(Value::Object(table)) => Ok(table),
         _ => Err(wrong("it is empty, or no table".to_owned())),
     }
 }
 
-fn json(yaml: Yaml) -> Value {
-    match yaml {
+/// Converts YAML to JSON and applies merge keys. Values are moved, never copied, so the result is no larger than the input.
+fn json(yaml: Yaml) -> Result<Value, &'static str> {
+    Ok(match yaml {
         Yaml::Real(text) => text.parse::<f64>().map_or(Value::Null, Value::from),
         Yaml::Integer(number) => number.into(),
         Yaml::String(text) => text.into(),
         Yaml::Boolean(flag) => flag.into(),
-        Yaml::Array(items) => items.into_iter().map(json).collect(),
-        Yaml::Hash(table) => {
-            let name = |key: Yaml| match json(key) {
-                Value::String(text) => text,
-                other => other.to_string(),
-            };
-            Value::Object(table.into_iter().map(|(key, value)| (name(key), json(value))).collect())
+        Yaml::Array(items) => Value::Array(items.into_iter().map(json).collect::<Result<_, _>>()?),
+        Yaml::Hash(entries) => {
+            let mut table = Map::new();
+            for (key, value) in entries {
+                let name = match json(key)? {
+                    Value::String(text) => text,
+                    other => other.to_string(),
+                };
+                table.insert(name, json(value)?);
+            }
+            Value::Object(merged(table)?)
         }
-        Yaml::Alias(_) | Yaml::Null | Yaml::BadValue => Value::Null,
+        Yaml::Null => Value::Null,
+        Yaml::Alias(_) | Yaml::BadValue => return Err("an alias or a tagged value cannot be read"),
+    })
+}
+
+/// Applies a mapping's merge key. The mapping's own keys take precedence, followed by the merged mappings in order.
+/// Source: <https://yaml.org/type/merge.html>.
+fn merged(mut table: Map<String, Value>) -> Result<Map<String, Value>, &'static str> {
+    let sources = match table.remove("<<") {
+        None => Vec::new(),
+        Some(Value::Array(sources)) => sources,
+        Some(source) => vec![source],
+    };
+    for source in sources {
+        let Value::Object(source) = source else {
+            return Err("the merge key `<<` must be a mapping or a list of mappings");
+        };
+        for (key, value) in source {
+            table.entry(key).or_insert(value);
+        }
     }
+    Ok(table)
 }

@@ -1,0 +1,284 @@
+//! Determines which provider and base URL a LiteLLM deployment calls.
+//!
+//! A provider's public URL is used only if nothing in the source specifies another one. If a URL is specified but cannot be read,
+//! the deployment is not imported, because a wrong guess would send its prompts and its API key to a third party.
+//!
+//! Source: litellm 1.114, `main.py` and `litellm_core_utils/get_llm_provider_logic.py`.
+
+use super::source::Source;
+use reqwest::Url;
+use serde_json::{Map, Value};
+use store::redact;
+
+/// A LiteLLM provider that the gateway can call.
+pub(super) struct Provider {
+    /// The prefix of its models in LiteLLM.
+    pub(super) name: &'static str,
+    /// Its public base URL; empty if it has none.
+    public_url: &'static str,
+    /// The variables that replace the public URL, in order of precedence.
+    url_variables: &'static [&'static str],
+    /// The variables that contain its API key, in order of precedence.
+    key_variables: &'static [&'static str],
+}
+
+const fn provider(
+    name: &'static str,
+    public_url: &'static str,
+    url_variables: &'static [&'static str],
+    key_variables: &'static [&'static str],
+) -> Provider {
+    Provider { name, public_url, url_variables, key_variables }
+}
+
+const OPENAI_URL_VARIABLES: &[&str] = &["OPENAI_BASE_URL", "OPENAI_API_BASE"];
+
+static PROVIDERS: [Provider; 24] = [
+    provider("openai", "https://api.openai.com/v1", OPENAI_URL_VARIABLES, &["OPENAI_API_KEY"]),
+    provider(
+        "anthropic",
+        "https://api.anthropic.com/v1",
+        &["ANTHROPIC_API_BASE", "ANTHROPIC_BASE_URL"],
+        &["ANTHROPIC_API_KEY"],
+    ),
+    provider("gemini", "https://generativelanguage.googleapis.com/v1beta", &["GEMINI_API_BASE"], &["GEMINI_API_KEY"]),
+    provider("azure", "", &["AZURE_API_BASE"], &["AZURE_API_KEY"]),
+    provider("groq", "https://api.groq.com/openai/v1", &["GROQ_API_BASE"], &["GROQ_API_KEY"]),
+    provider(
+        "mistral",
+        "https://api.mistral.ai/v1",
+        &["MISTRAL_AZURE_API_BASE", "MISTRAL_API_BASE"],
+        &["MISTRAL_AZURE_API_KEY", "MISTRAL_API_KEY"],
+    ),
+    provider("deepseek", "https://api.deepseek.com/v1", &["DEEPSEEK_API_BASE"], &["DEEPSEEK_API_KEY"]),
+    provider("together_ai", "https://api.together.xyz/v1", &["TOGETHER_AI_API_BASE"], &["TOGETHERAI_API_KEY"]),
+    provider("openrouter", "https://openrouter.ai/api/v1", &["OPENROUTER_API_BASE"], &["OPENROUTER_API_KEY"]),
+    provider("xai", "https://api.x.ai/v1", &["XAI_API_BASE"], &["XAI_API_KEY"]),
+    provider("perplexity", "https://api.perplexity.ai", &["PERPLEXITY_API_BASE"], &["PERPLEXITYAI_API_KEY"]),
+    provider(
+        "fireworks_ai",
+        "https://api.fireworks.ai/inference/v1",
+        &["FIREWORKS_API_BASE"],
+        &["FIREWORKS_AI_API_KEY"],
+    ),
+    provider("cerebras", "https://api.cerebras.ai/v1", &["CEREBRAS_API_BASE"], &["CEREBRAS_API_KEY"]),
+    provider("nvidia_nim", "https://integrate.api.nvidia.com/v1", &["NVIDIA_NIM_API_BASE"], &["NVIDIA_NIM_API_KEY"]),
+    provider("deepinfra", "https://api.deepinfra.com/v1/openai", &["DEEPINFRA_API_BASE"], &["DEEPINFRA_API_KEY"]),
+    provider("sambanova", "https://api.sambanova.ai/v1", &["SAMBANOVA_API_BASE"], &["SAMBANOVA_API_KEY"]),
+    provider("ollama", "http://localhost:11434/v1", &["OLLAMA_API_BASE"], &[]),
+    provider("ollama_chat", "http://localhost:11434/v1", &["OLLAMA_API_BASE"], &[]),
+    provider("openai_like", "", &["OPENAI_LIKE_API_BASE"], &[]),
+    provider("custom_openai", "", OPENAI_URL_VARIABLES, &[]),
+    provider("hosted_vllm", "", &["HOSTED_VLLM_API_BASE"], &["HOSTED_VLLM_API_KEY"]),
+    provider("vllm", "", &["VLLM_API_BASE"], &[]),
+    provider("lm_studio", "", &["LM_STUDIO_API_BASE"], &["LM_STUDIO_API_KEY"]),
+    provider("litellm_proxy", "", &["LITELLM_PROXY_API_BASE"], &["LITELLM_PROXY_API_KEY"]),
+];
+
+/// The providers for which `litellm_settings.api_base` and `litellm_settings.api_key` apply, ahead of their variables.
+const USE_GLOBAL_SETTINGS: [&str; 8] =
+    ["openai", "custom_openai", "anthropic", "gemini", "azure", "openrouter", "ollama", "ollama_chat"];
+
+/// Prefixes of OpenAI's model names, which LiteLLM accepts without `openai/`.
+const OPENAI_MODELS: [&str; 18] = [
+    "gpt-",
+    "chatgpt-",
+    "chat-latest",
+    "o1",
+    "o3",
+    "o4",
+    "ft:",
+    "text-embedding-3",
+    "text-embedding-ada",
+    "text-moderation",
+    "omni-moderation",
+    "dall-e",
+    "whisper-1",
+    "tts-1",
+    "sora-",
+    "computer-use",
+    "babbage-",
+    "davinci-",
+];
+
+/// The provider, model name and base URL of a deployment.
+pub(super) struct Destination {
+    pub(super) provider: &'static Provider,
+    /// The upstream model name.
+    pub(super) model: String,
+    pub(super) url: String,
+    /// An explanation of the URL, unless the deployment specifies it.
+    pub(super) note: Option<String>,
+}
+
+/// The reason that a deployment cannot be imported.
+pub(super) struct Skipped {
+    pub(super) field: &'static str,
+    pub(super) reason: String,
+}
+
+fn skipped(field: &'static str, reason: String) -> Skipped {
+    Skipped { field, reason }
+}
+
+/// Resolves the `litellm_params` of a deployment of the model `label`.
+pub(super) fn destination(source: &Source, params: &Map<String, Value>, label: &str) -> Result<Destination, Skipped> {
+    let written = text(source, params, "model")?;
+    let written =
+        written.ok_or_else(|| skipped("model", "`litellm_params.model` is missing. Add it and import again".into()))?;
+    let explicit = match is_on(source, params, "use_litellm_proxy", "USE_LITELLM_PROXY") {
+        true => Some("litellm_proxy".to_owned()),
+        false => text(source, params, "custom_llm_provider")?,
+    };
+    // LiteLLM lets `base_url` replace `api_base`.
+    let own_url =
+        text(source, params, "base_url")?.map_or_else(|| text(source, params, "api_base"), |url| Ok(Some(url)))?;
+    let (name, model) = match (&explicit, written.split_once('/')) {
+        (Some(name), Some((prefix, model))) if name == prefix => (prefix, model),
+        (Some(name), _) => (name.as_str(), written.as_str()),
+        (None, Some(split)) => split,
+        (None, None) => (implied_provider(&written, own_url.is_some())?, written.as_str()),
+    };
+    let provider = PROVIDERS.iter().find(|provider| provider.name == name).ok_or_else(|| unsupported(name, label))?;
+    let (url, note) = match own_url {
+        Some(url) => (provider.base_url(source, &url)?, None),
+        None => provider.inherited_url(source).map(|(url, note)| (url, Some(note)))?,
+    };
+    Ok(Destination { provider, model: model.to_owned(), url, note })
+}
+
+/// Reads a text field. A field that is present must have a readable value.
+fn text(source: &Source, table: &Map<String, Value>, field: &'static str) -> Result<Option<String>, Skipped> {
+    let Some(value) = table.get(field).filter(|value| !value.is_null()) else { return Ok(None) };
+    match source.resolved(value) {
+        Ok(text) if text.trim().is_empty() => {
+            Err(skipped(field, format!("`{field}` is empty or is not a string. Fix it and import again")))
+        }
+        Ok(text) => Ok(Some(text.trim().to_owned())),
+        Err(variable) => Err(skipped(field, format!("{variable} is not set here. Set it and import again"))),
+    }
+}
+
+/// Reads a switch that a deployment, `litellm_settings` or a variable can turn on.
+fn is_on(source: &Source, params: &Map<String, Value>, field: &str, variable: &str) -> bool {
+    [params, &source.section("litellm_settings")].iter().any(|table| table.get(field) == Some(&Value::Bool(true)))
+        || is_true(source, variable)
+}
+
+fn is_true(source: &Source, variable: &str) -> bool {
+    source.variable(variable).ok().flatten().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Returns the provider of a model name without a prefix.
+fn implied_provider(model: &str, has_url: bool) -> Result<&'static str, Skipped> {
+    let is_openai = OPENAI_MODELS.iter().any(|prefix| model.starts_with(prefix)) && !model.starts_with("gpt-oss");
+    match model {
+        _ if model.starts_with("claude") => Ok("anthropic"),
+        // LiteLLM sends these names to Vertex AI, not to the Gemini API.
+        _ if model.starts_with("gemini") => Ok(if has_url { "gemini" } else { "vertex_ai" }),
+        _ if is_openai || has_url => Ok("openai"),
+        _ => Err(skipped(
+            "model",
+            format!(
+                "The provider of `{model}` is unknown. Add a prefix such as `openai/`, or an `api_base`, and import again"
+            ),
+        )),
+    }
+}
+
+fn unsupported(name: &str, label: &str) -> Skipped {
+    let clouds = [("vertex_ai", "google"), ("azure_ai", "azure"), ("bedrock", "aws")];
+    let reason = match clouds.into_iter().find(|(prefix, _)| name.starts_with(prefix)) {
+        Some((_, auth)) => format!(
+            "Add the model with `gateway model add {} --auth {auth}`, its upstream name and its region. See docs/clouds.md",
+            store::written::word(label)
+        ),
+        None => format!(
+            "The provider `{name}` cannot be imported. If it is OpenAI-compatible, add the model with `gateway model add`"
+        ),
+    };
+    skipped("model", reason)
+}
+
+impl Provider {
+    /// Returns the gateway's name for the provider's API format.
+    pub(super) fn dialect(&self) -> &'static str {
+        if matches!(self.name, "anthropic" | "gemini") { self.name } else { "openai" }
+    }
+
+    /// Returns the API key for a deployment that has none; empty if there is no such key.
+    ///
+    /// # Errors
+    /// Returns the name of a variable that the source refers to but that is not set here.
+    pub(super) fn inherited_key(&self, source: &Source) -> Result<String, String> {
+        if let Some(key) = self.global_settings(source).get("api_key").filter(|key| !key.is_null()) {
+            return source.resolved(key);
+        }
+        let found = self.key_variables.iter().find_map(|name| source.variable(name).transpose());
+        found.unwrap_or_else(|| Ok(String::new()))
+    }
+
+    fn global_settings(&self, source: &Source) -> Map<String, Value> {
+        if USE_GLOBAL_SETTINGS.contains(&self.name) { source.section("litellm_settings") } else { Map::new() }
+    }
+
+    /// Returns the base URL for a deployment that specifies none, and an explanation of its origin.
+    fn inherited_url(&self, source: &Source) -> Result<(String, String), Skipped> {
+        let taken_from = |origin: &str, url: &str| {
+            let url = self.base_url(source, url)?;
+            let note = format!("Uses {} from {origin}", redact::url(&url));
+            Ok((url, note))
+        };
+        if let Some(url) = text(source, &self.global_settings(source), "api_base")? {
+            return taken_from("litellm_settings.api_base", &url);
+        }
+        for name in self.url_variables {
+            match source.variable(name) {
+                Ok(Some(url)) if !url.trim().is_empty() => return taken_from(name, url.trim()),
+                Ok(_) => {}
+                Err(variable) => {
+                    let reason = format!(
+                        "LiteLLM's settings define {name}, but its value cannot be read. Set {variable} and import again"
+                    );
+                    return Err(skipped("api_base", reason));
+                }
+            }
+        }
+        let variables = self.url_variables.join(" or ");
+        if self.public_url.is_empty() {
+            return Err(skipped(
+                "api_base",
+                format!("No base URL is set. Set `api_base` or {variables}, and import again"),
+            ));
+        }
+        let note = format!(
+            "Uses {}. If LiteLLM runs with {variables}, set the same value here and import again",
+            self.public_url
+        );
+        Ok((self.public_url.to_owned(), note))
+    }
+
+    /// Converts a LiteLLM `api_base` to a `base_url`, which includes the API version.
+    fn base_url(&self, source: &Source, api_base: &str) -> Result<String, Skipped> {
+        let invalid = |problem: &str| skipped("api_base", format!("`{}` {problem}", redact::url(api_base)));
+        let url = Url::parse(api_base).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let mut url = url.ok_or_else(|| invalid("is not an HTTP or HTTPS URL. Fix it and import again"))?;
+        let path = url.path().trim_end_matches('/');
+        let with_version = |path: &str| format!("{}/v1", path.strip_suffix("/v1").unwrap_or(path));
+        let path = match self.name {
+            "anthropic" if is_true(source, "LITELLM_ANTHROPIC_DISABLE_URL_SUFFIX") => {
+                let base = path.strip_suffix("/messages");
+                base.ok_or_else(|| invalid("does not end in /messages, so the gateway cannot call it"))?.to_owned()
+            }
+            "anthropic" => with_version(path.strip_suffix("/v1/messages").unwrap_or(path)),
+            "azure" if !path.contains("/openai") => format!("{path}/openai/v1"),
+            "mistral" => with_version(path),
+            "ollama" | "ollama_chat" => with_version(
+                ["/api/chat", "/api/generate"].iter().find_map(|end| path.strip_suffix(end)).unwrap_or(path),
+            ),
+            _ => return Ok(api_base.to_owned()),
+        };
+        url.set_path(&path);
+        Ok(url.into())
+    }
+}
