@@ -26,6 +26,8 @@ struct Wanted {
     role: String,
     /// The scope at Azure; at AWS the region whose token service is asked.
     within: String,
+    /// Whether the credentials are for S3, which must never receive a Bedrock API key.
+    is_for_s3: bool,
 }
 
 /// The identities of all targets.
@@ -43,7 +45,7 @@ impl CloudIdentities {
             Auth::Aws => target.region.clone(),
             Auth::Google | Auth::Key => String::new(),
         };
-        let wanted = Wanted { auth: target.auth, role: target.role.clone(), within };
+        let wanted = Wanted { auth: target.auth, role: target.role.clone(), within, is_for_s3: false };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|_, identity| identity.strong_count() > 0);
         known.get(&wanted).and_then(Weak::upgrade).or_else(|| {
@@ -56,7 +58,14 @@ impl CloudIdentities {
 
 /// This machine itself at a cloud, for what is no target.
 pub(crate) fn machine(auth: Auth, within: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    Arc::new(CloudIdentity::new(Wanted { auth, role: String::new(), within: within.to_owned() }, variables.clone()))
+    let wanted = Wanted { auth, role: String::new(), within: within.to_owned(), is_for_s3: false };
+    Arc::new(CloudIdentity::new(wanted, variables.clone()))
+}
+
+/// Returns this machine's AWS identity for S3. It consists of signing keys, even if a Bedrock API key is set.
+pub(crate) fn machine_for_s3(region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
+    let wanted = Wanted { auth: Auth::Aws, role: String::new(), within: region.to_owned(), is_for_s3: true };
+    Arc::new(CloudIdentity::new(wanted, variables.clone()))
 }
 
 /// Asks for a token.
@@ -64,12 +73,13 @@ pub(crate) fn machine(auth: Auth, within: &str, variables: &CloudVariables) -> A
 /// # Errors
 /// Who did not give it, in their own words, without any secret.
 async fn fetch(client: &TokenClient, variables: &CloudVariables, wanted: &Wanted) -> Result<Token, String> {
-    let Wanted { auth, role, within } = wanted;
+    let Wanted { auth, role, within, is_for_s3 } = wanted;
     let role = Some(role.as_str()).filter(|role| !role.is_empty());
     match auth {
         Auth::Google => google::token(client, variables, role).await,
         Auth::Azure => azure::token(client, variables, role, within).await,
-        Auth::Aws => aws::Chain { client, variables, region: within }.token(role).await,
+        Auth::Aws if *is_for_s3 => aws::Chain { client, variables, region: within }.signing_keys(role).await,
+        Auth::Aws => aws::Chain { client, variables, region: within }.for_bedrock(role).await,
         Auth::Key => Err("a target with a key has no identity".to_owned()),
     }
 }

@@ -79,7 +79,7 @@ impl Telemetry {
     /// What an operator sees of it.
     pub fn shown(&self) -> Value {
         json!({
-            "sends": self.silence().is_none(), "silent_since": self.silence(), "to": self.address(), "report": self.report(),
+            "sends": self.silence().is_none(), "silent_since": self.silence(), "to": store::redact::url(&self.address()), "report": self.report(),
             "terms": TERMS, "terms_version": TERMS_VERSION,
             "newest_version": self.newest_version(),
         })

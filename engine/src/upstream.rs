@@ -118,7 +118,7 @@ impl Client {
         let spare = second.map(|second| Box::new((second, headers.clone(), body.clone(), gate.clone())));
         let answer = self.execute(exchange(sent.as_ref(), headers, body, checkout), gate, deadline).await?;
         let Some(spare) = spare.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
-            return Ok(masked::masked(answer, sent.as_ref()));
+            return Ok(masked::masked(answer, sent.as_ref(), base));
         };
         // This frees the connection for the second request.
         drop(answer);
@@ -126,7 +126,7 @@ impl Client {
             let (sent, headers, body, gate) = *spare;
             let again = self.execute(exchange(Some(&sent), headers, body, None), gate.clone(), deadline).await;
             credentials.note_second(&target.name, &sent, gate.lock().passed == Passed::TooLate);
-            Ok(masked::masked(again?, Some(&sent)))
+            Ok(masked::masked(again?, Some(&sent), base))
         };
         Box::pin(again).await
     }

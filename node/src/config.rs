@@ -131,7 +131,7 @@ pub struct Fault {
 
 impl Fault {
     pub(crate) fn new(layer: &Layer, key: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { layer: layer.clone(), line: None, key: key.into(), message: message.into() }
+        Self { layer: layer.clone(), line: None, key: key.into(), message: store::redact::text(&message.into()) }
     }
 }
 

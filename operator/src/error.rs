@@ -85,9 +85,9 @@ pub enum AdminError {
 }
 
 impl AdminError {
-    /// A field that does not hold what it must.
+    /// Builds the error for an invalid field. URLs in the message are redacted.
     pub fn invalid(field: &str, problem: impl Into<String>) -> Self {
-        Self::Invalid { field: field.to_owned(), problem: problem.into() }
+        Self::Invalid { field: field.to_owned(), problem: store::redact::text(&problem.into()) }
     }
 
     fn parts(&self) -> (StatusCode, &'static str, Option<&str>) {

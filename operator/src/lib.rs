@@ -29,6 +29,7 @@ mod quotas;
 mod readable_op;
 mod reconcile;
 mod recorded;
+mod redacted_settings;
 mod refusals;
 mod replays;
 mod replica_findings;

@@ -2,10 +2,11 @@
 
 use crate::error::AdminError;
 use crate::model_documents::Edit;
+use crate::redacted_settings::{missing_error, restore_model};
 use engine::routing::Configured;
 use serde_json::{Map, Value};
 use std::sync::Arc;
-use store::config::{AddedAlias, AddedModel, AddedModels, Secret};
+use store::config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 
 /// What of a model's table belongs to its one upstream, and goes with it when it becomes one of several.
 const OF_UPSTREAM: [&str; 16] = [
@@ -66,6 +67,7 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
             return Err(unknown(&name, configured));
         }
         let model = added.models.entry(name.clone()).or_default();
+        let stored = model.fields.clone();
         model.over_file = in_file && takes_over;
         for (key, value) in &change.set {
             match value {
@@ -85,7 +87,8 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
             }
             model.fields.insert("targets".to_owned(), targets.into());
         }
-        Ok(())
+        let missing = restore_urls(&name, model, Some(&stored), configured);
+        if missing.is_empty() { Ok(()) } else { Err(missing_error("set", &missing)) }
     }))
 }
 
@@ -134,10 +137,13 @@ pub(crate) fn replace(all: AddedModels) -> Result<Edit, AdminError> {
         keys_are_fit(&model.fields)?;
         targets.filter_map(Value::as_object).try_for_each(keys_are_fit)?;
     }
-    Ok(Arc::new(move |added, _| {
+    Ok(Arc::new(move |added, configured| {
         let before = std::mem::replace(added, all.clone());
+        let mut missing = Vec::new();
         for (name, model) in &mut added.models {
-            let Some(known) = before.models.get(name) else { continue };
+            let known = before.models.get(name);
+            missing.extend(restore_urls(name, model, known.map(|known| &known.fields), configured));
+            let Some(known) = known else { continue };
             keep_key(&mut model.fields, &known.fields);
             let known = known.fields.get("targets").and_then(Value::as_array);
             let targets = model.fields.get_mut("targets").and_then(Value::as_array_mut);
@@ -146,8 +152,20 @@ pub(crate) fn replace(all: AddedModels) -> Result<Edit, AdminError> {
                 same.and_then(Value::as_object).into_iter().for_each(|same| keep_key(target, same));
             }
         }
-        Ok(())
+        if missing.is_empty() { Ok(()) } else { Err(missing_error("models", &missing)) }
     }))
+}
+
+/// Restores a model's redacted URLs from its stored settings, or from the file entry that it overrides. Returns what is still missing.
+fn restore_urls(
+    name: &str,
+    model: &mut AddedModel,
+    stored: Option<&Map<String, Value>>,
+    configured: &Configured,
+) -> Vec<String> {
+    let in_file = configured.file.provider.local.pools.get(name).filter(|_| model.over_file).map(Pool::shown);
+    let earlier: Vec<_> = stored.into_iter().chain(&in_file).collect();
+    restore_model(name, &mut model.fields, &earlier)
 }
 
 /// What is left out of an export is no change.
@@ -219,7 +237,7 @@ fn unknown(name: &str, configured: &Configured) -> AdminError {
 mod tests {
     use super::*;
     use serde_json::json;
-    use store::config::{Config, Pool, Secret};
+    use store::config::Config;
 
     fn table(value: Value) -> Map<String, Value> {
         value.as_object().unwrap().clone()

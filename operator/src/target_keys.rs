@@ -129,8 +129,12 @@ impl TargetKeys {
         self.views(message).await.into_values().collect()
     }
 
-    /// Replaces a key on all nodes, once its provider takes the new one.
-    pub(crate) async fn change(&self, change: TargetKeyChange) -> Result<TargetKeysChanged, AdminError> {
+    /// Replaces a key on all nodes, once its provider accepts the new one. `before_test` runs only if the provider is called.
+    pub(crate) async fn change(
+        &self,
+        change: TargetKeyChange,
+        before_test: impl Future<Output = ()>,
+    ) -> Result<TargetKeysChanged, AdminError> {
         let TargetKeyChange { target, key, only, untested, by } = change;
         let sites = self.0.sites_of(&target, only)?;
         let (base, credentials) = sites.first().and_then(HttpTarget::http).ok_or(AdminError::Internal)?;
@@ -140,7 +144,10 @@ impl TargetKeys {
         };
         let tried = match untested {
             true => KeyTrial::Unknown("nobody asked the provider"),
-            false => self.0.app.client.try_key(sites[0].target.dialect, base, credential.as_ref()).await,
+            false => {
+                before_test.await;
+                self.0.app.client.try_key(sites[0].target.dialect, base, credential.as_ref()).await
+            }
         };
         let untested_because = match tried {
             KeyTrial::Good => None,

@@ -15,6 +15,7 @@ pub mod price_catalogue;
 pub mod prices;
 pub mod priority_names;
 pub mod private_file;
+pub mod redact;
 pub mod seal;
 pub mod served_models;
 pub mod time_rules;

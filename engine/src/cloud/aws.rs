@@ -26,10 +26,16 @@ pub(super) struct Chain<'a> {
 }
 
 impl Chain<'_> {
-    pub(super) async fn token(&self, role: Option<&str>) -> Result<Token, String> {
-        if let Some(key) = self.variables.get("AWS_BEARER_TOKEN_BEDROCK").filter(|_| role.is_none()) {
-            return Ok(Token::new(Proof::Bearer(key.to_owned()), None));
+    /// Returns the Bedrock API key if one is set and no role is requested, or else signing keys.
+    pub(super) async fn for_bedrock(&self, role: Option<&str>) -> Result<Token, String> {
+        match self.variables.get("AWS_BEARER_TOKEN_BEDROCK").filter(|_| role.is_none()) {
+            Some(key) => Ok(Token::new(Proof::Bearer(key.to_owned()), None)),
+            None => self.signing_keys(role).await,
         }
+    }
+
+    /// Returns keys that sign requests to any AWS service.
+    pub(super) async fn signing_keys(&self, role: Option<&str>) -> Result<Token, String> {
         let own = match self.of_environment() {
             Some(own) => own,
             None => self.of_profile(None, SOURCES_MAX).await?,

@@ -62,7 +62,7 @@ impl CloudIdentity {
 
     /// What people know it by.
     pub fn name(&self) -> String {
-        let Wanted { auth, role, within } = &self.wanted;
+        let Wanted { auth, role, within, .. } = &self.wanted;
         let region = if *auth == Auth::Aws { format!(" in {within}") } else { String::new() };
         let role = if role.is_empty() { String::new() } else { format!(" as {role}") };
         format!("{}{region}{role}", auth.name())

@@ -264,13 +264,13 @@ impl Marketplace {
         let Some(member) = self.member() else {
             return json!({
                 "account": false, "buys": false, "sells": false, "terms": terms,
-                "marketplace": self.config().map(|config| config.provider.marketplace.base_url.as_str()),
+                "marketplace": self.config().map(|config| store::redact::url(&config.provider.marketplace.base_url)),
                 "next": "`gateway marketplace enable` makes one; or set provider.marketplace.api_key, where the marketplace's admin gives keys",
             });
         };
         let (agreement, market) = (member.agreement(), &member.config.provider.marketplace);
         json!({
-            "account": true, "buys": member.buys(), "sells": member.sells(), "marketplace": market.base_url,
+            "account": true, "buys": member.buys(), "sells": member.sells(), "marketplace": store::redact::url(&market.base_url),
             "buying": agreement.buying, "selling": agreement.selling, "allowed": agreement.allowed,
             "published": member.publications().collect::<Vec<_>>(), "listed": agreement.listed, "terms": terms,
         })

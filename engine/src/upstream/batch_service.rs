@@ -34,6 +34,6 @@ impl Client {
         let mut request = reqwest::Request::new(method, address(base, path));
         (*request.headers_mut(), *request.body_mut()) = (headers, body.map(Into::into));
         let answer = self.ask(request).await.map_err(|cause| cause.to_string())?;
-        Ok(masked::masked(answer, credential.as_ref()))
+        Ok(masked::masked(answer, credential.as_ref(), base))
     }
 }

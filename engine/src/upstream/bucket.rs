@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Limited};
 use reqwest::Url;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{Auth, Config};
+use store::config::Config;
 
 /// How long one try may take, and how many there are.
 const WITHIN: Duration = Duration::from_secs(20);
@@ -46,7 +46,7 @@ impl Bucket {
         }
         let url = Url::parse(&own.s3_url).map_err(|cause| format!("batches.s3_url: {cause}"))?;
         let keys = if own.s3_access_key_id.is_empty() {
-            Keys::OfMachine(client.identity_of_machine(Auth::Aws, &own.s3_region, &config.cloud_variables))
+            Keys::OfMachine(client.identity_for_s3(&own.s3_region, &config.cloud_variables))
         } else {
             let id = own.s3_access_key_id.reveal().map_err(|cause| format!("batches.s3_access_key_id: {cause}"))?;
             let secret = own.s3_secret_access_key.reveal();

@@ -1,4 +1,4 @@
-//! What an upstream says when it refuses a request, without the key that it got: some repeat it, and the client is to read the rest.
+//! Removes the API key and the base URL's secrets from an upstream error, because some providers repeat what they received.
 
 use super::Answer;
 use crate::routing::credential::Credential;
@@ -6,28 +6,33 @@ use bytes::{Bytes, BytesMut};
 use http::HeaderValue;
 use http_body::{Body, Frame};
 use memchr::memmem;
+use reqwest::Url;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use store::redact::{PLACEHOLDER, SentSecrets};
 
-/// A shorter key is no secret, and may be a word of any sentence: local servers take what they are given.
-const KEY_BYTES_MIN: usize = 8;
-
-/// Stands for the key.
-const STARS: &str = "***";
-
-/// Takes the key out of the headers and the body of a refusal. Any other answer stays as it is.
-pub(super) fn masked(answer: Answer, sent: Option<&Credential>) -> Answer {
-    without(answer, sent.map_or(&[], Credential::key))
+/// Removes a credential and the secrets of `base` from the headers and body of an error. Other responses are unchanged.
+pub(super) fn masked(answer: Answer, sent: Option<&Credential>, base: &Url) -> Answer {
+    without(answer, sent.map_or(&[], Credential::key), base)
 }
 
-/// The same with any secret.
-pub(super) fn without(mut answer: Answer, key: &[u8]) -> Answer {
-    if key.len() < KEY_BYTES_MIN || !answer.status().is_client_error() && !answer.status().is_server_error() {
+/// Works like [`masked`], for a key or token given as bytes.
+pub(super) fn without(answer: Answer, key: &[u8], base: &Url) -> Answer {
+    if !answer.status().is_client_error() && !answer.status().is_server_error() {
         return answer;
     }
+    without_all(answer, &SentSecrets::new(key, base))
+}
+
+/// Removes secrets from a response with any status.
+pub(super) fn without_all(answer: Answer, secrets: &SentSecrets) -> Answer {
+    secrets.iter().fold(answer, |answer, secret| without_one(answer, secret.as_bytes()))
+}
+
+fn without_one(mut answer: Answer, key: &[u8]) -> Answer {
     for value in answer.headers_mut().values_mut() {
         if memmem::find(value.as_bytes(), key).is_some() {
-            *value = HeaderValue::from_static(STARS);
+            *value = HeaderValue::from_static(PLACEHOLDER);
         }
     }
     let key = Bytes::copy_from_slice(key);
@@ -70,7 +75,7 @@ fn pass(held: &mut BytesMut, key: &[u8]) -> Bytes {
     let mut passed = BytesMut::new();
     while let Some(at) = memmem::find(held, key) {
         passed.extend_from_slice(&held.split_to(at));
-        passed.extend_from_slice(STARS.as_bytes());
+        passed.extend_from_slice(PLACEHOLDER.as_bytes());
         let _ = held.split_to(key.len());
     }
     let most = held.len().min(key.len() - 1);
@@ -95,7 +100,7 @@ mod tests {
         let body = reqwest::Body::wrap(StreamBody::new(stream::iter(frames)));
         let answer = Response::builder().status(status).header("x-said", "for sk-hunter2").body(body).unwrap();
         let sent = Form::of(Dialect::Openai, false).with(key).unwrap();
-        let masked = masked(answer, sent.as_ref());
+        let masked = masked(answer, sent.as_ref(), &Url::parse("http://a/v1").unwrap());
         let header = masked.headers()["x-said"].to_str().unwrap().to_owned();
         let body = masked.into_body().collect().await.unwrap().to_bytes();
         (header, String::from_utf8(body.to_vec()).unwrap())

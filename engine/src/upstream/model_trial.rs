@@ -4,6 +4,7 @@ mod kinds;
 
 use super::to_cloud::{CloudRequest, as_of_vendor};
 use super::{Answer, Client, add_needed, address, loopback, masked};
+use crate::routing::credential::Credential;
 use crate::routing::{Place, Target};
 use bytes::{Bytes, BytesMut};
 use dialects::chat::{Block, Caching, Changes, Event};
@@ -16,6 +17,7 @@ use http_body_util::BodyExt;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
+use store::redact::SentSecrets;
 use tokio::time::Instant;
 
 /// How long a provider may take for each.
@@ -23,6 +25,9 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 /// More is no answer to what is asked.
 const BYTES_MAX: usize = 1 << 20;
+
+/// The maximum length of a reported provider message.
+const MESSAGE_CHARS_MAX: usize = 320;
 
 /// How one of the calls went.
 #[derive(Clone, Debug, Serialize)]
@@ -104,29 +109,35 @@ impl Client {
         let body = fitted.map_err(|error| error.to_string())?.flatten().map_or(body, Bytes::from);
         let path =
             api.map_or_else(|| wire.path(model, call == "stream"), |api| api.path(wire, model, call == "stream"));
-        let answer = self.post(target, &path, (HeaderValue::from_static("application/json"), body)).await?;
+        let (answer, secrets) = self.post(target, &path, (HeaderValue::from_static("application/json"), body)).await?;
         let status = answer.status();
         let whole = read(answer).await?;
-        if !status.is_success() {
-            let said = dialects::failure(wire.family(), status.as_u16(), &whole).message;
-            let said: String = said.chars().filter(|c| !c.is_control()).take(300).collect();
-            return Err(format!("HTTP status {}: {said}", status.as_u16()));
-        }
-        if let Some(failed) = dialects::failed_answer(asked_in, wire, &whole).filter(|_| call != "stream") {
-            return Err(failed.failure.message);
-        }
-        if wire.is_embedding() { Ok(()) } else { judge(call, wire, written.turned, &whole) }
+        let outcome = if !status.is_success() {
+            let message = dialects::failure(wire.family(), status.as_u16(), &whole).message;
+            Err(format!("HTTP status {}: {message}", status.as_u16()))
+        } else if let Some(failed) = dialects::failed_answer(asked_in, wire, &whole).filter(|_| call != "stream") {
+            Err(failed.failure.message)
+        } else if wire.is_embedding() {
+            Ok(())
+        } else {
+            judge(call, wire, written.turned, &whole)
+        };
+        // The body is already masked, but decoding its JSON escapes can reveal another copy of a secret.
+        outcome.map_err(|why| {
+            secrets.remove_from(&why).chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect()
+        })
     }
 
+    /// Sends a request, and returns the response without the request's secrets, along with those secrets.
     async fn post(
         &self,
         target: &Target,
         path: &str,
         (media_type, body): (HeaderValue, Bytes),
-    ) -> Result<Answer, String> {
+    ) -> Result<(Answer, SentSecrets), String> {
         let (base, credentials) = match &target.place {
             Place::Http { base, credentials } => (base, credentials),
-            Place::Loopback => return Ok(loopback::answer(&body)),
+            Place::Loopback => return Ok((loopback::answer(&body), SentSecrets::default())),
             Place::Marketplace => return Err("its supplier is found for each request".to_owned()),
         };
         if let Some(cloud) = &target.cloud {
@@ -136,15 +147,17 @@ impl Client {
         }
         let mut request = reqwest::Request::new(Method::POST, address(base, path));
         request.headers_mut().insert(CONTENT_TYPE, media_type);
-        if let Some(credential) = credentials.in_force().credential {
+        let credential = credentials.in_force().credential;
+        if let Some(credential) = &credential {
             credential.put(request.headers_mut());
         }
         add_needed(target.dialect, request.headers_mut());
         *request.body_mut() = Some(body.into());
-        self.ask_provider(request).await
+        let secrets = SentSecrets::new(credential.as_ref().map_or(&[], Credential::key), base);
+        Ok((masked::without_all(self.ask_provider(request).await?, &secrets), secrets))
     }
 
-    async fn post_to_cloud(&self, asked: CloudRequest<'_>) -> Result<Answer, String> {
+    async fn post_to_cloud(&self, asked: CloudRequest<'_>) -> Result<(Answer, SentSecrets), String> {
         let why = || Some(asked.target.identity()?.failure()?.why);
         let shown = self.shown(asked.target).await;
         let shown =
@@ -153,7 +166,8 @@ impl Client {
         let mut request = reqwest::Request::new(Method::POST, address(base, &path));
         (*request.headers_mut(), *request.body_mut()) = (headers, Some(asked.body.joined().into()));
         let answer = as_of_vendor(asked.cloud, self.ask_provider(request).await?).await;
-        Ok(masked::without(answer, shown.secret()))
+        let secrets = SentSecrets::new(shown.secret(), asked.base);
+        Ok((masked::without_all(answer, &secrets), secrets))
     }
 
     async fn ask_provider(&self, request: reqwest::Request) -> Result<Answer, String> {

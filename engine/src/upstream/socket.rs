@@ -50,7 +50,7 @@ impl Client {
         headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
         headers.insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
         headers.insert(SEC_WEBSOCKET_KEY, HeaderValue::try_from(&key).map_err(|_| Error::Internal)?);
-        let asked = self.http_clients.for_sockets().get(url).headers(headers).send();
+        let asked = self.http_clients.for_sockets().get(url.clone()).headers(headers).send();
         let until = deadline.min(Instant::now() + self.first_byte_max);
         let said =
             tokio::time::timeout_at(until, asked).await.map_err(|_| Error::UpstreamTimeout)?.map_err(|cause| {
@@ -65,7 +65,7 @@ impl Client {
             status if status.is_client_error() || status.is_server_error() => {
                 let mut answer = refusals::read(said.into(), target.dialect.family()).await;
                 note_pace(target, &mut answer);
-                masked::without(answer, &secret)
+                masked::without(answer, &secret, target.base().unwrap_or(&url))
             }
             _ => return Err(Error::UpstreamBroken("opens no WebSocket")),
         };

@@ -79,6 +79,17 @@ impl Client {
         identity
     }
 
+    /// Returns this machine's AWS identity for signing S3 requests, with credentials that are renewed from now on.
+    pub(super) fn identity_for_s3(
+        &self,
+        region: &str,
+        variables: &store::config::CloudVariables,
+    ) -> Arc<crate::cloud::CloudIdentity> {
+        let identity = crate::cloud::machine_for_s3(region, variables);
+        identity.keep_fresh(|| self.http_clients.for_tokens());
+        identity
+    }
+
     /// Waits for the first token of a target that needs one.
     ///
     /// # Errors
@@ -142,7 +153,7 @@ impl Client {
         let body = request.body.clone();
         let exchange = Exchange { target: request.target, base, path: &path, headers, body, checkout };
         let answer = self.execute(exchange, gate, deadline).await?;
-        Ok(masked::without(answer, shown.secret()))
+        Ok(masked::without(answer, shown.secret(), request.base))
     }
 }
 

@@ -11,11 +11,12 @@ use crate::model_edits;
 use crate::model_history::{self, Change};
 use axum::extract::{Request, State};
 use axum::response::Response;
-use http::StatusCode;
+use http::{StatusCode, Uri};
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::config::{AddedAlias, AddedModel, AddedModels};
+use store::redact;
 use store::written::moment;
 
 /// The longest body: ten thousand models.
@@ -24,14 +25,39 @@ const BODY_MAX: usize = 8 << 20;
 /// What says in a model's table that it counts over that of the files.
 const OVER_FILE: &str = "over_file";
 
-pub(super) async fn export(State(admin): State<Admin>) -> Result<Response, AdminError> {
+pub(super) async fn export(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
+    // The list is opt-in, so that the plain response remains a valid body for `PUT /config`.
+    let lists_keys = Fields::of_query(&uri)?.flag("omitted_keys")?;
     let configured = admin.app.pools.configured();
     let (version, _) = admin.settings.models.standing().await;
     let models: Map<String, Value> =
         configured.added.models.iter().map(|(name, model)| (name.clone(), table(model))).collect();
     let aliases: Map<String, Value> =
         configured.added.aliases.iter().map(|(alias, to)| (alias.clone(), to.model.as_str().into())).collect();
-    Ok(json(StatusCode::OK, &value!({ "version": version, "models": models, "aliases": aliases })))
+    let mut body = value!({ "version": version, "models": models, "aliases": aliases });
+    if lists_keys {
+        body["omitted_keys"] = omitted_keys(&configured.added).into();
+    }
+    Ok(json(StatusCode::OK, &body))
+}
+
+/// Lists each `MODEL` and `MODEL@TARGET` whose API key an export omits.
+fn omitted_keys(added: &AddedModels) -> Vec<String> {
+    let is_omitted =
+        |key: Option<&Value>| key.is_some_and(|key| !is_reference(key) && key != redact::HIDDEN && key != "");
+    let mut owners = Vec::new();
+    for (name, model) in &added.models {
+        owners.extend(is_omitted(model.fields.get("api_key")).then(|| name.clone()));
+        let targets = model.fields.get("targets").and_then(Value::as_array).into_iter().flatten();
+        let targets = targets.filter(|target| is_omitted(target.get("api_key")));
+        owners.extend(targets.filter_map(|target| Some(format!("{name}@{}", target["name"].as_str()?))));
+    }
+    owners
+}
+
+/// Returns whether an API key is the name of an entry in `[secrets]`, which is not itself a secret.
+fn is_reference(key: &Value) -> bool {
+    key.as_str().is_some_and(|key| key.starts_with("secret:"))
 }
 
 pub(super) async fn history(State(admin): State<Admin>) -> Response {
@@ -133,10 +159,10 @@ fn differences(before: &AddedModels, after: &AddedModels) -> Vec<Value> {
     all
 }
 
-/// The table of a model, without its keys; names of keys are no secrets.
+/// Returns a model's table without its API keys and with its URLs redacted.
 fn table(model: &AddedModel) -> Value {
-    let is_name = |key: &Value| key.as_str().is_some_and(|key| key.starts_with("secret:"));
-    let without_key = |table: &mut Map<String, Value>| table.retain(|name, value| name != "api_key" || is_name(value));
+    let without_key =
+        |table: &mut Map<String, Value>| table.retain(|name, value| name != "api_key" || is_reference(value));
     let mut fields = model.fields.clone();
     without_key(&mut fields);
     let targets = fields.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten();
@@ -144,5 +170,5 @@ fn table(model: &AddedModel) -> Value {
     if model.over_file {
         fields.insert(OVER_FILE.to_owned(), true.into());
     }
-    fields.into()
+    redact::json(fields.into())
 }

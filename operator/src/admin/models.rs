@@ -10,12 +10,14 @@ use crate::model_edits::{self, ModelChange};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::replicas::Replica;
+use engine::routing;
 use engine::upstream::ModelTrial;
 use http::StatusCode;
-use serde_json::{Map, Value, json as value};
+use serde_json::{Value, json as value};
 use std::sync::Arc;
 use store::config::{Origin, Pool, Target};
 use store::identity::OutsideChange;
+use store::redact;
 
 /// The longest body: a model with all its targets.
 const BODY_MAX: usize = 1 << 20;
@@ -51,16 +53,16 @@ fn summary(name: &str, pool: &Pool, from: Origin) -> Value {
     let targets = pool.targets(name).into_iter().map(|target| {
         let there = if target.upstream_model.is_empty() { name } else { &target.upstream_model };
         value!({
-            "name": target.name, "dialect": target.dialect, "base_url": without_query(&target.base_url), "auth": target.auth,
+            "name": target.name, "dialect": target.dialect, "base_url": short_url(&target.base_url), "auth": target.auth,
             "computes_in": target.location().computes_in(there).collect::<Vec<_>>(),
         })
     });
     value!({ "name": name, "from": from, "targets": targets.collect::<Vec<_>>(), "fallback": pool.fallback })
 }
 
-/// Some put a key there.
-fn without_query(url: &str) -> &str {
-    url.split('?').next().unwrap_or_default()
+/// Returns a redacted URL without its query, for lists.
+fn short_url(url: &str) -> String {
+    redact::url(url).split('?').next().unwrap_or_default().to_owned()
 }
 
 pub(super) async fn show(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
@@ -76,7 +78,7 @@ fn shown(admin: &Admin, name: &str) -> Option<Value> {
     if !pool.targets.is_empty() {
         table.insert("targets".to_owned(), pool.shown_targets(name).into());
     }
-    shown["set"] = table.into();
+    shown["set"] = redact::json(table.into());
     Some(shown)
 }
 
@@ -104,7 +106,7 @@ pub(super) async fn set(
     }
     let detail = noted(&change);
     let edit = model_edits::set(name.clone(), change)?;
-    let tried = if untested { Vec::new() } else { try_first(&admin, &name, &edit).await? };
+    let tried = if untested { Vec::new() } else { try_first(&admin, &who, &name, &edit).await? };
     done(&admin, who, edit, version, ("model.set", &name), detail).await?;
     let mut body = shown(&admin, &name).ok_or(AdminError::Internal)?;
     if !tried.is_empty() {
@@ -114,7 +116,7 @@ pub(super) async fn set(
 }
 
 /// Asks the providers of a model before anybody is sent there. One that answers in no way keeps the change from being made.
-async fn try_first(admin: &Admin, name: &str, edit: &Edit) -> Result<Vec<Value>, AdminError> {
+async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<Vec<Value>, AdminError> {
     let before = admin.app.pools.configured();
     let mut added = before.added.clone();
     edit(&mut added, &before)?;
@@ -135,7 +137,10 @@ async fn try_first(admin: &Admin, name: &str, edit: &Edit) -> Result<Vec<Value>,
     let pool = admin.app.pools.build(&served, name).map_err(|bad| AdminError::invalid("set", bad.to_string()))?;
     let Some(pool) = pool else { return Ok(Vec::new()) };
     let mut all = Vec::new();
-    for target in pool.targets.iter().filter(|target| !target.is_of_marketplace() && !name.contains('*')) {
+    let is_testable = |target: &&Arc<routing::Target>| !target.is_of_marketplace() && !name.contains('*');
+    let targets: Vec<_> = pool.targets.iter().filter(is_testable).cloned().collect();
+    audit_test(admin, who, name, &targets).await;
+    for target in &targets {
         let tried = admin.app.client.try_model(target, name).await;
         if let Some(ModelTrial { why: Some(why), .. }) = tried.iter().find(|one| !one.works)
             && !tried.iter().any(|one| one.works)
@@ -152,7 +157,11 @@ async fn try_first(admin: &Admin, name: &str, edit: &Edit) -> Result<Vec<Value>,
 }
 
 /// Asks each target of a model: plain, as a stream, and with a tool.
-pub(super) async fn test(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
+pub(super) async fn test(
+    State(admin): State<Admin>,
+    who: Who,
+    PathName(name): PathName,
+) -> Result<Response, AdminError> {
     let found = admin.app.pools.find(&name).ok_or_else(|| AdminError::NotFound(format!("model `{name}`")))?;
     let mut targets = Vec::new();
     let (pool, first) = (&found.pool, found.pool.first());
@@ -160,11 +169,32 @@ pub(super) async fn test(State(admin): State<Admin>, PathName(name): PathName) -
     let at_replica =
         |replica: Replica| admin.app.pools.target_at(pool, replica.name(&first.name), &replica.base).map(Arc::new);
     let of_replicas: Vec<_> = replicas.into_iter().filter_map(at_replica).collect();
-    for target in if of_replicas.is_empty() { &pool.targets } else { &of_replicas } {
+    let tested = if of_replicas.is_empty() { &pool.targets } else { &of_replicas };
+    audit_test(&admin, &who, &name, tested).await;
+    for target in tested {
         let calls = admin.app.client.try_model(target, &found.model).await;
         targets.push(value!({ "target": &*target.name, "calls": calls }));
     }
     Ok(json(StatusCode::OK, &value!({ "model": name, "tried": targets })))
+}
+
+/// Writes the audit entry for a test. It precedes the requests, so that it exists even if they fail or the client disconnects.
+async fn audit_test(admin: &Admin, who: &Who, name: &str, targets: &[Arc<routing::Target>]) {
+    if targets.is_empty() {
+        return;
+    }
+    let describe = |target: &Arc<routing::Target>| match target.base() {
+        Some(base) => format!("{} at {}", target.name, short_url(base.as_str())),
+        None => target.name.to_string(),
+    };
+    let entry = OutsideChange {
+        actor: who.actor.clone(),
+        action: "model.test".to_owned(),
+        target_kind: "model",
+        target_name: name.to_owned(),
+        detail: value!({ "targets": targets.iter().map(describe).collect::<Vec<_>>() }),
+    };
+    admin.identity.note(entry).await;
 }
 
 pub(super) async fn remove(
@@ -228,22 +258,10 @@ pub(super) async fn done(
     Ok(version)
 }
 
-/// What is noted of a change: no key.
+/// Returns the audit detail of a change, without its secrets.
 fn noted(change: &ModelChange) -> Value {
-    let shown = |table: &Map<String, Value>| {
-        let mut table = table.clone();
-        if table.contains_key("api_key") {
-            table.insert("api_key".to_owned(), "(hidden)".into());
-        }
-        for target in table.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Some(key) = target.get_mut("api_key") {
-                *key = "(hidden)".into();
-            }
-        }
-        table
-    };
-    value!({
-        "new": change.is_new, "over_file": change.over_file, "set": shown(&change.set),
-        "target": change.target.as_ref().map(shown), "without_target": change.without_target,
-    })
+    redact::json(value!({
+        "new": change.is_new, "over_file": change.over_file, "set": change.set,
+        "target": change.target, "without_target": change.without_target,
+    }))
 }

@@ -302,13 +302,14 @@ pub(super) fn routes() -> Vec<Route> {
             .root()
             .secret()
             .noted(),
-        route("post", "/models/{*model}", "ask each target of a model, and say what works", post(models::test)).looks(),
+        route("post", "/models/{*model}", "ask each target of a model, and say what works", post(models::test)).noted(),
         route("delete", "/models/{*model}", "remove a model that was added", delete(models::remove)).root().noted(),
         route("put", "/aliases/{*alias}", "have another name stand for a model", put(models::set_alias))
             .body(&[("model", Text), ("over_file", Flag)])
             .noted(),
         route("delete", "/aliases/{*alias}", "remove an alias that was added", delete(models::remove_alias)).noted(),
-        route("get", "/config", "all that was added to the nodes' files, without keys", get(config::export)),
+        route("get", "/config", "all that was added to the nodes' files, without keys", get(config::export))
+            .query(&[("omitted_keys", Flag)]),
         route("get", "/config/history", "what changed, the latest first", get(config::history)),
         route("put", "/config", "put all that was added in force anew, whole or not at all", put(config::apply))
             .body(&[("models", Table), ("aliases", Table), ("dry_run", Flag), version])

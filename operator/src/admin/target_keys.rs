@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use http::{StatusCode, Uri};
+use store::identity::OutsideChange;
 
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
     json(StatusCode::OK, &serde_json::json!({ "target_keys": admin.settings.target_keys.list().await }))
@@ -24,7 +25,7 @@ pub(super) async fn set(
     let (key, only, untested) = (fields.text("key")?, fields.flag("only")?, fields.flag("untested")?);
     fields.done()?;
     let key = key.filter(|key| !key.is_empty()).ok_or_else(|| AdminError::invalid("key", "must be set"))?;
-    change(&admin, TargetKeyChange { target, key: Some(key), only, untested, by: who.actor.to_string() }).await
+    change(&admin, &who, TargetKeyChange { target, key: Some(key), only, untested, by: who.actor.to_string() }).await
 }
 
 pub(super) async fn unset(
@@ -36,9 +37,17 @@ pub(super) async fn unset(
     let mut fields = Fields::of_query(&uri)?;
     let (only, untested) = (fields.flag("only")?, fields.flag("untested")?);
     fields.done()?;
-    change(&admin, TargetKeyChange { target, key: None, only, untested, by: who.actor.to_string() }).await
+    change(&admin, &who, TargetKeyChange { target, key: None, only, untested, by: who.actor.to_string() }).await
 }
 
-async fn change(admin: &Admin, change: TargetKeyChange) -> Result<Response, AdminError> {
-    Ok(json(StatusCode::OK, &admin.settings.target_keys.change(change).await?))
+async fn change(admin: &Admin, who: &Who, change: TargetKeyChange) -> Result<Response, AdminError> {
+    // The route audits only a successful change, but a rejected key has also reached the provider.
+    let audit_test = admin.identity.note(OutsideChange {
+        actor: who.actor.clone(),
+        action: "target_key.test".to_owned(),
+        target_kind: "target-key",
+        target_name: change.target.clone(),
+        detail: serde_json::json!({}),
+    });
+    Ok(json(StatusCode::OK, &admin.settings.target_keys.change(change, audit_test).await?))
 }

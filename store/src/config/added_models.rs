@@ -3,13 +3,11 @@
 
 use super::{Auth, Config, Pool, Problem, Secret, Target, cloud_check, quoted};
 use crate::nearest;
+use crate::redact::{self, HIDDEN};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// What a file's own key looks like where it was copied: it stays that of the file.
-const HIDDEN: &str = "(hidden)";
 
 /// Models and aliases beside those of the files. `Debug` shows no key.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -108,7 +106,7 @@ impl Config {
         let fields = table.get_or_insert_default();
         fields.extend(model.fields.clone());
         let pool = serde_json::from_value::<Pool>(Value::Object(std::mem::take(fields)));
-        let mut pool = pool.map_err(|error| (String::new(), error.to_string()))?;
+        let mut pool = pool.map_err(|error| (String::new(), redact::text(&error.to_string())))?;
         let base = in_file.cloned().unwrap_or_default();
         if let Some(key) = pool.replicas.beyond(&base.replicas) {
             return Err((
@@ -168,7 +166,7 @@ impl Config {
 }
 
 impl Pool {
-    /// Its table as people may see it, with keys by their source only.
+    /// Returns the settings that differ from the defaults. API keys appear by source only; URLs still need [`redact::json`].
     pub fn shown(&self) -> Map<String, Value> {
         let all = serde_json::to_value(self).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
         without_defaults(all, &Self::default())

@@ -36,6 +36,7 @@ pub(super) fn problem(address: &str) -> Option<String> {
         Err(cause) if is_http => format!(": {cause}"),
         _ => String::new(),
     };
+    let address = crate::redact::url(address);
     let host = address.split(['/', ':']).next().unwrap_or_default();
     let is_host = host.contains('.') || host == "localhost";
     let mend = match Url::parse(&format!("http://{address}")) {

@@ -2,7 +2,7 @@
 
 use super::check::{quoted, serves};
 use super::{Config, DeploymentType, Problem, Target};
-use crate::nearest;
+use crate::{nearest, redact};
 
 pub(super) fn config(config: &Config) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -17,7 +17,8 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
             let table = format!("provider.local.{}", quoted(label));
             if let Some(variable) = lacks_key(&target) {
                 let table = if has_targets { format!("{table}.targets[{at}]") } else { table.clone() };
-                let message = format!("`{}` refuses calls without a key: set it, or {variable}", target.base_url);
+                let base = redact::url(&target.base_url);
+                let message = format!("`{base}` refuses calls without a key: set it, or {variable}");
                 found.push(Problem::new(format!("{table}.api_key"), message));
             }
             if target.location().is_of_azure()
@@ -32,7 +33,7 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
                 continue;
             }
             let key = if has_targets { format!("{table}.targets[{at}].base_url") } else { format!("{table}.base_url") };
-            let base = target.base_url.trim_end_matches('/');
+            let base = redact::url(target.base_url.trim_end_matches('/'));
             let message =
                 format!("`{base}` has no version; if the model answers 404, write `{base}/v1`, as most servers want");
             found.push(Problem::new(key, message));

@@ -145,7 +145,7 @@ pub(super) fn check(pool: &Pool, problem: &mut impl FnMut(&str, String)) {
         problem("find", "is for a model with one `base_url` of your own, without `targets` and `auth`");
     }
     for address in replicas.addresses.iter().filter(|address| replica_address(address, 1).is_none()) {
-        problem("addresses", &format!("`{address}` is no HOST:PORT"));
+        problem("addresses", &format!("`{}` is no HOST:PORT", crate::redact::url(address)));
     }
     if replicas.addresses.len() > REPLICAS_MAX {
         problem("addresses", &format!("must name at most {REPLICAS_MAX}"));

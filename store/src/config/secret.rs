@@ -137,7 +137,7 @@ impl Secret {
             "" => "",
             source if source.starts_with("env:") || source.starts_with("file:") => source,
             source if source.starts_with(COMMAND) => source.split_whitespace().next().unwrap_or_default(),
-            _ => "(hidden)",
+            _ => crate::redact::HIDDEN,
         }
     }
 }

@@ -19,7 +19,7 @@ impl Client {
             };
             let began = Instant::now();
             let asked = async {
-                let answer = self.post(target, &path, (media_type, body)).await.ok()?;
+                let (answer, _) = self.post(target, &path, (media_type, body)).await.ok()?;
                 answer.status().is_success().then_some(())?;
                 read(answer).await.ok()
             };

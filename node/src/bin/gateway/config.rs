@@ -1,5 +1,7 @@
 //! `gateway config`: what admins set beside the nodes' files, as one file that can stand in git.
 
+mod access;
+mod omissions;
 mod parts;
 
 use super::Context;
@@ -16,8 +18,8 @@ use std::path::{Path, PathBuf};
 pub(super) enum ConfigCommand {
     /// Show what changed, the latest first.
     History,
-    /// Write all that admins set as TOML, without secrets: added models, aliases, limits of teams, users and keys, rules by time, and rules of
-    /// the firewall.
+    /// Export added models, aliases, limits, team access settings, prices, schedules and firewall rules as TOML. The file contains no
+    /// secrets, and starts with a list of what it omits.
     Export,
     /// Say what `apply` would change; exit 3 when it would change anything.
     Diff {
@@ -61,10 +63,15 @@ impl ConfigCommand {
                 })
             }
             ConfigCommand::Export => {
-                let mut all: Value = context.client.json(Call::get(&["config"])).await?;
+                let mut all: Value = context.client.json(omissions::request()).await?;
                 for part in Part::ALL {
-                    all[part.section()] = json!(part.now(&context.client).await?);
+                    let mut entries = part.now(&context.client).await?;
+                    if part == Part::Teams {
+                        entries.values_mut().for_each(|team| access::add_empty_values(part, team));
+                    }
+                    all[part.section()] = json!(entries);
                 }
+                all["not_included"] = json!(omissions::NOT_INCLUDED);
                 context.output.show(&all, written)
             }
             ConfigCommand::Diff { file } => {
@@ -106,6 +113,10 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, F
     if !dry_run {
         let has_models = changed["changes"].as_array().is_some_and(|changes| !changes.is_empty());
         make(context, &changes, before["version"].as_u64().filter(|_| has_models)).await?;
+        // The changes are in effect, so a failure to look up this hint must not fail the command.
+        if let Ok(after) = client.json::<Value>(omissions::request()).await {
+            changed["missing_keys"] = omissions::missing_keys(&text, &after).into();
+        }
     }
     let others = changes.iter().map(|change| {
         let kind = change.part.section().trim_end_matches('s').replace("time_rule", "rule by time");
@@ -155,7 +166,7 @@ struct Wanted {
 /// Reads a file; sections beside these are those of one node.
 fn read(text: &str) -> Result<Wanted, String> {
     let mut all: Map<String, Value> =
-        toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
+        toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| store::redact::text(&error.to_string()))?;
     let table = |value: Option<Value>, name: &str| match value {
         None => Ok(Map::new()),
         Some(Value::Object(table)) => Ok(table),
@@ -199,8 +210,9 @@ fn written(all: &Value) -> String {
     }
     let text = toml::to_string_pretty(&file).unwrap_or_default();
     format!(
-        "# What admins set beside the nodes' files; models as of version {}. No secret is in it.\n\n{text}",
-        all["version"]
+        "# Cluster settings, with models as of version {}. This file contains no secrets.\n{}\n{text}",
+        all["version"],
+        omissions::comments(all)
     )
 }
 
@@ -242,6 +254,13 @@ fn shown(changed: &Value) -> String {
         true => "nothing was changed yet".to_owned(),
         false => format!("in force as version {}; `gateway config rollback` goes back", changed["version"]),
     };
+    for owner in changed["missing_keys"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        lines.push(format!(
+            "Warning: the export omitted the provider API key of {owner}, and this cluster's entry has none. \
+             Set it with `gateway target key set {}`.",
+            store::written::word(owner)
+        ));
+    }
     format!("{}\n\n{end}", lines.join("\n"))
 }
 

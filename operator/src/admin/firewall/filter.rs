@@ -3,6 +3,7 @@
 use super::super::fields::Fields;
 use super::pass_or_refuse;
 use crate::error::AdminError;
+use crate::redacted_settings::{missing_error, restore};
 use firewall::rules::{Finds, NEW_CHARACTERS_MAX, Service, Unreadable};
 
 /// A kind of filter: the field that names one, what makes a rule of it, and how long it may take where nobody says.
@@ -104,6 +105,9 @@ impl FilterFields {
             None => {}
         }
         self.settings.over(kind, &mut service)?;
+        let stored = before.service().map(|service| service.url.as_str());
+        service.url = restore("url", &service.url, stored)
+            .map_err(|secrets| missing_error(kind, &[format!("the URL is missing {secrets}")]))?;
         Ok(make(service))
     }
 }

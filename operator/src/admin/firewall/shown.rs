@@ -8,6 +8,7 @@ use firewall::rules::{Finds, For, Mode, Rule, Service};
 use ledger::model::Scope;
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
+use store::redact;
 
 /// All that is known of the rules that are `asked` for, those among them that are built in and that nobody has set.
 pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&str) -> bool) -> Value {
@@ -68,27 +69,28 @@ fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
         Finds::BuiltIn => {}
         Finds::Pattern { pattern, .. } => shown["pattern"] = value!(pattern),
         Finds::Words { words } => shown["words"] = value!(words.len()),
-        filter => shown["service"] = value!(filter.service()),
+        filter => shown["service"] = redact::json(value!(filter.service())),
     }
     shown
 }
 
 fn title(name: &str, rule: &Rule) -> String {
+    let url = rule.finds.service().map(|service| redact::url(&service.url)).unwrap_or_default();
     match &rule.finds {
         Finds::BuiltIn => builtin::find(name).map_or_else(String::new, |known| known.title.to_owned()),
         Finds::Pattern { .. } => "a pattern".to_owned(),
         Finds::Words { words } if words.len() == 1 => "1 word".to_owned(),
         Finds::Words { words } => format!("{} words", words.len()),
-        Finds::Guardrail(service) => format!("guardrail at {}", service.url),
-        Finds::Presidio(service) => format!("Presidio at {}", service.url),
-        Finds::Names(service) => {
-            format!("names, places, addresses, birth dates and document numbers, by {}", service.url)
+        Finds::Guardrail(_) => format!("guardrail at {url}"),
+        Finds::Presidio(_) => format!("Presidio at {url}"),
+        Finds::Names(_) => {
+            format!("names, places, addresses, birth dates and document numbers, by {url}")
         }
-        Finds::PromptShields(service) => format!("Azure's Prompt Shields at {}", service.url),
+        Finds::PromptShields(_) => format!("Azure's Prompt Shields at {url}"),
         Finds::BedrockGuardrail(service) => {
             format!("Bedrock's {}, version {}", service.guardrail, service.guardrail_version)
         }
-        Finds::OpenaiModeration(service) => format!("OpenAI's moderation at {}", service.url),
+        Finds::OpenaiModeration(_) => format!("OpenAI's moderation at {url}"),
     }
 }
 

@@ -259,6 +259,7 @@ async fn every_change_is_noted_once_with_who_made_it() {
         ),
         ("put /aliases/{*alias}", "/aliases/other", json!({ "model": "new" }), "alias.set"),
         ("delete /aliases/{*alias}", "/aliases/other", Value::Null, "alias.remove"),
+        ("post /models/{*model}", "/models/new", json!({}), "model.test"),
         ("delete /models/{*model}", "/models/new", Value::Null, "model.remove"),
         ("post /config/rollback", "/config/rollback", json!({ "to": 1 }), "config.rollback"),
         ("put /config", "/config", json!({ "models": {}, "aliases": {} }), "config.apply"),

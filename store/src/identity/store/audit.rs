@@ -118,7 +118,7 @@ async fn insert(
     .bind(target.kind)
     .bind(target.id)
     .bind(target.name)
-    .bind(detail.to_string().as_str());
+    .bind(crate::redact::json(detail.clone()).to_string().as_str());
     change.run(insert).await?;
     Ok(())
 }
@@ -167,7 +167,8 @@ impl Store {
                 target_kind: row.text("target_kind")?,
                 target_id: row.text("target_id")?,
                 target_name: row.text("target_name")?,
-                detail: serde_json::from_str(&row.text("detail")?).unwrap_or_default(),
+                // Earlier releases stored URLs with their secrets.
+                detail: crate::redact::json(serde_json::from_str(&row.text("detail")?).unwrap_or_default()),
             })
         };
         self.all(query).await?.iter().map(read).collect()

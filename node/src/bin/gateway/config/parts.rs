@@ -1,6 +1,7 @@
 //! What admins set beside models, as sections of one file: profiles, limits of teams, users and keys, rules by time, and rules of the firewall. Each is read
 //! and changed by the routes that other commands use.
 
+use super::access;
 use crate::client::{Call, Client};
 use crate::failure::Failure;
 use serde_json::{Map, Value, json};
@@ -109,7 +110,7 @@ impl Part {
             Self::Profiles | Self::Teams | Self::Users | Self::Keys => {
                 let names: Vec<&str> =
                     LIMITS.iter().map(|limit| limit.name).chain(["soft_quotas", "time_zone", "profile"]).collect();
-                of(&names)
+                of(&names).into_iter().chain(access::from_row(self, row)).collect()
             }
             Self::Prices if row["free"] == true => Map::from_iter([("free".to_owned(), true.into())]),
             Self::Prices => {
@@ -164,7 +165,8 @@ impl Part {
         };
         let gone = now.iter().filter(|(name, _)| self.is_whole() && !wanted.contains_key(*name));
         let gone = gone.map(|(name, before)| change(name, Some(before), None));
-        let set = wanted.iter().filter(|(name, after)| {
+        let resolved = wanted.iter().map(|(name, after)| (name, access::resolve(self, after, now.get(name))));
+        let set = resolved.filter(|(name, after)| {
             let without_words = |table: &Map<String, Value>| {
                 let mut table = table.clone();
                 table.remove("words");
@@ -172,7 +174,7 @@ impl Part {
             };
             now.get(*name).cloned().unwrap_or_default() != without_words(after)
         });
-        gone.chain(set.map(|(name, after)| change(name, now.get(name), Some(after)))).collect()
+        gone.chain(set.map(|(name, after)| change(name, now.get(name), Some(&after)))).collect()
     }
 }
 
@@ -228,7 +230,7 @@ impl Change {
                     .collect::<Vec<_>>()
                 {
                     let nothing = match value {
-                        Value::Number(_) => json!(0),
+                        Value::Number(_) if !access::is_cleared_with_null(field) => json!(0),
                         Value::Array(_) => json!([]),
                         _ => Value::Null,
                     };

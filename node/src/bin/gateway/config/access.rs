@@ -1,0 +1,74 @@
+//! The access settings in an exported configuration.
+//!
+//! Unlike a limit, an access setting that a file omits keeps its value. Files from earlier releases lack these settings, and applying
+//! one must not lift a restriction. A file clears a setting with its empty value, such as `regions = []`.
+
+use super::parts::Part;
+use serde_json::{Map, Value, json};
+
+type Table = Map<String, Value>;
+
+/// The type of a setting, which determines its empty value.
+#[derive(Clone, Copy)]
+enum Type {
+    /// A list, cleared with `[]`.
+    List,
+    /// A string, cleared with `""`.
+    Text,
+    /// A number, cleared with `0`.
+    Count,
+    /// A number for which 0 is a value. It is cleared with `""`, because TOML has no null.
+    Level,
+}
+
+/// Each setting's name in the admin API, its type, and the sections that have it. One row adds a setting to export, diff and apply.
+const SETTINGS: &[(&str, Type, &[Part])] = &[
+    ("regions", Type::List, &[Part::Teams]),
+    ("member_models", Type::List, &[Part::Teams]),
+    ("member_priority", Type::Level, &[Part::Teams]),
+    ("member_profile", Type::Text, &[Part::Teams]),
+    ("member_keys", Type::Count, &[Part::Teams]),
+    ("tag", Type::Text, &[Part::Teams]),
+];
+
+/// Returns the name and the empty value of each access setting of a section.
+fn settings(part: Part) -> impl Iterator<Item = (&'static str, Value)> {
+    SETTINGS.iter().filter(move |(.., parts)| parts.contains(&part)).map(|(name, kind, _)| {
+        let empty = match kind {
+            Type::List => json!([]),
+            Type::Text | Type::Level => json!(""),
+            Type::Count => json!(0),
+        };
+        (*name, empty)
+    })
+}
+
+/// Returns the access settings that have a value in a row of the admin API.
+pub(super) fn from_row(part: Part, row: &Value) -> Table {
+    let set = settings(part).filter(|(name, empty)| !row[*name].is_null() && row[*name] != *empty);
+    set.map(|(name, _)| (name.to_owned(), row[name].clone())).collect()
+}
+
+/// Adds the empty value of each unset setting, so that a later `config diff` notices when one is set.
+pub(super) fn add_empty_values(part: Part, table: &mut Table) {
+    for (name, empty) in settings(part) {
+        table.entry(name).or_insert(empty);
+    }
+}
+
+/// Returns the entry that results from applying `wanted`: omitted settings keep their `current` value, and empty ones are unset.
+pub(super) fn resolve(part: Part, wanted: &Table, current: Option<&Table>) -> Table {
+    let mut resolved = wanted.clone();
+    for (name, empty) in settings(part) {
+        match wanted.get(name).or_else(|| current?.get(name)) {
+            Some(value) if *value != empty => resolved.insert(name.to_owned(), value.clone()),
+            _ => resolved.remove(name),
+        };
+    }
+    resolved
+}
+
+/// Returns whether the admin API clears a numeric setting with null instead of 0.
+pub(super) fn is_cleared_with_null(name: &str) -> bool {
+    SETTINGS.iter().any(|(setting, kind, _)| *setting == name && matches!(kind, Type::Level))
+}
