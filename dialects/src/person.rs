@@ -2,6 +2,7 @@
 
 use crate::build::object_text;
 use crate::fields::Members;
+use serde::Deserialize;
 
 /// The members at the top that name somebody; the first one counts.
 const NAMING: [&str; 2] = ["user", "safety_identifier"];
@@ -34,15 +35,62 @@ pub fn without_person(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
 
 fn name_of(raw: &str) -> Option<String> {
     match serde_json::from_str(raw).ok()? {
-        serde_json::Value::String(name) => Some(name).filter(|name| !name.trim().is_empty()),
+        serde_json::Value::String(name) => match ClaudeCodeUser::parse(&name) {
+            Some(user) => user.name(),
+            None => Some(name).filter(|name| !name.trim().is_empty()),
+        },
         serde_json::Value::Number(id) => Some(id.to_string()),
         _ => None,
+    }
+}
+
+/// The user ID that Claude Code sends. It includes the session, which must not be part of an end user's name.
+#[derive(Deserialize)]
+struct ClaudeCodeUser {
+    device_id: Option<String>,
+    account_uuid: Option<String>,
+    #[serde(rename = "session_id")]
+    _session_id: String,
+}
+
+impl ClaudeCodeUser {
+    /// Parses the JSON form, or the older `user_DEVICE_account_ACCOUNT_session_SESSION`.
+    fn parse(id: &str) -> Option<Self> {
+        if id.trim_start().starts_with('{') {
+            return serde_json::from_str(id).ok();
+        }
+        let (device, rest) = id.strip_prefix("user_")?.split_once("_account_")?;
+        let (account, session) = rest.split_once("_session_")?;
+        Some(Self { device_id: Some(device.into()), account_uuid: Some(account.into()), _session_id: session.into() })
+    }
+
+    /// Returns the account if there is one, and otherwise the device.
+    fn name(self) -> Option<String> {
+        let named =
+            |prefix: &str, id: Option<String>| id.filter(|id| !id.is_empty()).map(|id| format!("{prefix}-{id}"));
+        named("account", self.account_uuid).or_else(|| named("device", self.device_id))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_claude_code_session_is_not_part_of_the_name() {
+        for (id, name) in [
+            (r#"{"device_id":"5e","account_uuid":"","session_id":"1"}"#, Some("device-5e")),
+            (r#"{"device_id":"5e","account_uuid":"a-1","session_id":"2"}"#, Some("account-a-1")),
+            (r#"{"session_id":"3"}"#, None),
+            ("user_5e_account__session_4", Some("device-5e")),
+            ("user_5e_account_a-1_session_5", Some("account-a-1")),
+            ("user_17", Some("user_17")),
+            (r#"{"id":17}"#, Some(r#"{"id":17}"#)),
+        ] {
+            let body = serde_json::json!({ "metadata": { "user_id": id } }).to_string();
+            assert_eq!(without_person(body.as_bytes()).unwrap().0.as_deref(), name, "{id}");
+        }
+    }
 
     #[test]
     fn the_person_is_read_and_taken_out_wherever_it_stands() {
