@@ -1,6 +1,7 @@
 //! The conversations behind OpenAI's Responses: what came before a request is put before it, what came of it is kept, for
 //! every upstream alike, and can be listed and removed. An upstream never has to know a conversation.
 
+mod owner;
 mod unkept;
 
 use crate::credential;
@@ -13,9 +14,9 @@ use engine::app::App;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
-use engine::sealed_conversations::SealedConversations;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Response, StatusCode, Uri};
+use owner::OwnResponses;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,8 +38,7 @@ pub(crate) struct StoredConversation {
 
 #[derive(Debug)]
 struct ConversationWriter {
-    store: SealedConversations,
-    key_id: [u8; 16],
+    store: OwnResponses,
     /// The request as the client sent it.
     body: Bytes,
     seed: String,
@@ -78,14 +78,14 @@ async fn continuing(
     // What is known to come to nothing is not promised.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
     let is_kept = wishes.store && config.store && has_room && !app.identity.database_is_down();
+    let store = OwnResponses::new(&app.responses, caller);
     let (whole, before) = match &wishes.previous {
         None => (body.clone(), Vec::new()),
-        Some(id) => continued(app, caller.key_id, id, &body, is_kept).await?,
+        Some(id) => continued(app, &store, id, &body, is_kept).await?,
     };
-    let whole = with_items(app, caller.key_id, whole).await?;
+    let whole = with_items(app, &store, whole).await?;
     let writer = is_kept.then(|| ConversationWriter {
-        store: app.responses.clone(),
-        key_id: caller.key_id,
+        store,
         body,
         seed: context.arrival.id.to_string().trim_start_matches("req_").to_owned(),
         before,
@@ -98,12 +98,12 @@ async fn continuing(
 /// A request with all that came before it, and the ids of the responses in that.
 async fn continued(
     app: &App,
-    key_id: [u8; 16],
+    store: &OwnResponses,
     id: &str,
     body: &Bytes,
     is_kept: bool,
 ) -> Result<(Bytes, Vec<String>), Error> {
-    let earlier = app.responses.conversation(key_id, id).await.map_err(|cause| unavailable(&cause))?;
+    let earlier = store.conversation(id).await.map_err(|cause| unavailable(&cause))?;
     if earlier.is_empty() {
         return Err(Error::UnknownPrevious { id: id.to_owned() });
     }
@@ -129,18 +129,18 @@ async fn continued(
             app.bodies.bytes_max
         )));
     }
-    Ok((app.bodies.memory.own(key_id, written.into())?, ids))
+    Ok((app.bodies.memory.own(store.key_id, written.into())?, ids))
 }
 
 /// Puts items of kept responses where the client only names them, as Vercel's SDK does.
-async fn with_items(app: &App, key_id: [u8; 16], body: Bytes) -> Result<Bytes, Error> {
+async fn with_items(app: &App, store: &OwnResponses, body: Bytes) -> Result<Bytes, Error> {
     if memchr::memmem::find(&body, b"item_reference").is_none() {
         return Ok(body);
     }
     let mut known = BTreeMap::new();
     for id in off_reactor(&body, items::references).await? {
         let Some(response) = items::response_of(&id).filter(|_| !known.contains_key(&id)) else { continue };
-        let kept = app.responses.one(key_id, &response).await.map_err(|cause| unavailable(&cause))?;
+        let kept = store.one(&response).await.map_err(|cause| unavailable(&cause))?;
         let items = kept.iter().flat_map(StoredResponse::items).filter(|item| !item.contains("item_reference"));
         known.extend(items.filter_map(|item| Some((items::id(&item)?, item))));
     }
@@ -148,7 +148,7 @@ async fn with_items(app: &App, key_id: [u8; 16], body: Bytes) -> Result<Bytes, E
         return Ok(body);
     }
     let resolved = off_reactor(&body, move |body| items::resolved(body, &known)).await??;
-    app.bodies.memory.own(key_id, resolved.into())
+    app.bodies.memory.own(store.key_id, resolved.into())
 }
 
 fn unavailable(cause: &sqlx::Error) -> Error {
@@ -188,12 +188,12 @@ impl ConversationWriter {
 
     /// Keeps a response; where that is not possible, the log says why.
     async fn keep(&self, previous: Option<&str>, response: &[u8]) -> bool {
-        let Some(kept) = self.kept(previous, response) else { return false };
+        let Some(mut kept) = self.kept(previous, response) else { return false };
         if kept.input.len() + kept.response.len() > self.bytes_max {
             tracing::warn!(id = %kept.id, "a response is not kept: it is larger than responses.max_bytes");
             return false;
         }
-        match self.store.keep(self.key_id, &kept, &self.before, self.total_max).await {
+        match self.store.keep(&mut kept, &self.before, self.total_max).await {
             Ok(true) => true,
             Ok(false) => {
                 tracing::warn!(id = %kept.id, "a response is not kept: there is no room for it within responses.max_total_mb");
@@ -218,7 +218,7 @@ pub(crate) enum ResponseQuery {
 /// `GET` and `DELETE` of `/v1/responses/{id}`, and `GET` of its `input_items`.
 ///
 /// # Errors
-/// [`Error::UnknownResponse`] where the key has no such response.
+/// [`Error::UnknownResponse`] if the caller has no such response.
 pub(crate) async fn kept(
     app: &App,
     asked: ResponseQuery,
@@ -230,10 +230,10 @@ pub(crate) async fn kept(
     let caller = credential::caller(&app.identity, headers, uri, RouteGroup::Chat, context.arrival.client).await?;
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownResponse { id: id.to_owned() };
-    let key_id = caller.key_id;
+    let store = OwnResponses::without_body(&app.responses, &caller);
     match asked {
         ResponseQuery::Removal => {
-            let is_gone = app.responses.remove(key_id, id).await.map_err(|cause| unavailable(&cause))?;
+            let is_gone = store.remove(id).await.map_err(|cause| unavailable(&cause))?;
             if !is_gone {
                 return Err(unknown());
             }
@@ -243,11 +243,11 @@ pub(crate) async fn kept(
             Err(Error::invalid("stream", "a response that is kept comes in one piece"))
         }
         ResponseQuery::Response => {
-            let kept = app.responses.one(key_id, id).await.map_err(|cause| unavailable(&cause))?;
+            let kept = store.one(id).await.map_err(|cause| unavailable(&cause))?;
             Ok(json_text(kept.ok_or_else(unknown)?.response))
         }
         ResponseQuery::Items => {
-            let earlier = app.responses.conversation(key_id, id).await.map_err(|cause| unavailable(&cause))?;
+            let earlier = store.conversation(id).await.map_err(|cause| unavailable(&cause))?;
             let (last, before) = earlier.split_last().ok_or_else(unknown)?;
             let mut all: Vec<String> = before.iter().flat_map(StoredResponse::items).collect();
             all.extend(items::split(&last.input).unwrap_or_default());

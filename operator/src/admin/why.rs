@@ -38,6 +38,10 @@ impl Viewer {
         match self {
             Self::Admin => true,
             Self::Lead(team) => who.team == Some(team),
+            // End users share a key, and see only their own requests.
+            Self::Caller(own) if own.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_named_person()) => {
+                who.user == own.user
+            }
             Self::Caller(own) => who.key == own.key || who.user.is_some() && who.user == own.user,
         }
     }
@@ -53,7 +57,11 @@ pub(super) async fn story(State(admin): State<Admin>, who: Who, request: Request
 
 async fn own(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let (head, _) = request.into_parts();
-    let caller = caller(&admin, &head.headers).await?;
+    let mut caller = caller(&admin, &head.headers).await?;
+    if let Some(name) = caller.people_by().and_then(|by| head.headers.get(by)) {
+        let end_user = admin.identity.as_person(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
+        caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
+    }
     tell(&admin, Viewer::Caller(engine::decisions::who(&caller)), Fields::of_query(&head.uri)?).await
 }
 

@@ -1,0 +1,89 @@
+//! Restricts stored responses to the end user who created them.
+//!
+//! Rows are stored, and their space is counted, per API key. For a key that names end users, the stored JSON starts with one extra field
+//! that holds the end user's ID. Earlier releases can read such a row during a rolling upgrade. Their own rows have no such field, and
+//! remain available to the whole key.
+
+use crate::credential::IN_BODY;
+use engine::sealed_conversations::SealedConversations;
+use store::conversations::StoredResponse;
+use store::identity::Caller;
+
+const FIELD_START: &str = r#"{"tokligence_end_user":""#;
+const FIELD_END: &str = r#"","#;
+
+/// The stored responses that one caller can access.
+#[derive(Clone, Debug)]
+pub(super) struct OwnResponses {
+    store: SealedConversations,
+    pub(super) key_id: [u8; 16],
+    access: Access,
+}
+
+#[derive(Clone, Debug)]
+enum Access {
+    /// The end user's ID in hexadecimal, which is empty if the request names no end user.
+    EndUser(String),
+    /// The key does not name end users, or the request has no way to name one.
+    Key,
+}
+
+impl OwnResponses {
+    /// Returns the responses of the caller of a request that has a body.
+    pub(super) fn new(store: &SealedConversations, caller: &Caller) -> Self {
+        let access = match caller.people_by() {
+            Some(_) => Access::EndUser(caller.user.map(hex::encode).unwrap_or_default()),
+            None => Access::Key,
+        };
+        Self { store: store.clone(), key_id: caller.key_id, access }
+    }
+
+    /// Returns the responses of the caller of a `GET` or `DELETE` request, which can name an end user only in a header.
+    pub(super) fn without_body(store: &SealedConversations, caller: &Caller) -> Self {
+        let own = Self::new(store, caller);
+        if caller.people_by() == Some(IN_BODY) { Self { access: Access::Key, ..own } } else { own }
+    }
+
+    /// Stores a response. Returns false if there is no space for it.
+    pub(super) async fn keep(
+        &self,
+        response: &mut StoredResponse,
+        before: &[String],
+        total_max: u64,
+    ) -> Result<bool, sqlx::Error> {
+        if let Access::EndUser(id) = &self.access {
+            let fields = response.response.trim_start().strip_prefix('{').unwrap_or("}");
+            response.response = [FIELD_START, id, FIELD_END, fields].concat();
+        }
+        self.store.keep(self.key_id, response, before, total_max).await
+    }
+
+    pub(super) async fn one(&self, id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
+        Ok(self.store.one(self.key_id, id).await?.and_then(|response| self.if_own(response)))
+    }
+
+    /// Returns a response and all earlier ones, oldest first. The list is empty if any of them is missing or belongs to another end user.
+    pub(super) async fn conversation(&self, id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
+        let all = self.store.conversation(self.key_id, id).await?;
+        Ok(all.into_iter().map(|response| self.if_own(response)).collect::<Option<_>>().unwrap_or_default())
+    }
+
+    /// Deletes a response. Returns false if the caller has none with this ID.
+    pub(super) async fn remove(&self, id: &str) -> Result<bool, sqlx::Error> {
+        if matches!(self.access, Access::EndUser(_)) && self.one(id).await?.is_none() {
+            return Ok(false);
+        }
+        self.store.remove(self.key_id, id).await
+    }
+
+    /// Returns the response without the owner field, unless it belongs to another end user.
+    fn if_own(&self, mut stored: StoredResponse) -> Option<StoredResponse> {
+        let Some(rest) = stored.response.strip_prefix(FIELD_START) else { return Some(stored) };
+        let (owner, fields) = rest.split_once(FIELD_END)?;
+        if matches!(&self.access, Access::EndUser(id) if id != owner) {
+            return None;
+        }
+        stored.response = ["{", fields].concat();
+        Some(stored)
+    }
+}
