@@ -24,12 +24,14 @@ pub(crate) async fn count(
     request: Request<Body>,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let (head, body) = request.into_parts();
-    let caller =
+    let (mut head, body) = request.into_parts();
+    let mut caller =
         credential::caller(&app.identity, &head.headers, &head.uri, RouteGroup::of(&route), context.arrival.client)
             .await?;
     context.caller = Some(caller.clone());
-    let body = body::collect(&app.bodies, &head.headers, body, context).await?;
+    let mut body = body::collect(&app.bodies, &head.headers, body, context).await?;
+    // The stored responses that the request continues belong to its end user.
+    pipeline::take_out_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body).await?;
     let wire = route.wire;
     let asked = pass_off_reactor(&body, move |body| wire.head_to_count(body)).await??;

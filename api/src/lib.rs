@@ -11,6 +11,7 @@ mod fit;
 mod health;
 mod idempotency;
 mod inference;
+mod model_policy;
 mod models;
 mod origins;
 mod outgoing;

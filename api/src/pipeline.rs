@@ -17,12 +17,15 @@ mod decided;
 mod identify;
 mod market;
 mod person;
+mod policy;
 mod read;
+mod recheck;
 mod replicas;
 mod route;
 mod verdict;
 
-pub(crate) use read::find;
+pub(crate) use crate::model_policy::find;
+pub(crate) use person::take_out as take_out_end_user;
 
 use crate::fit::CostEstimate;
 use crate::outgoing::{PreparedRequest, Source};
@@ -48,10 +51,12 @@ use engine::request_context::RequestContext;
 use engine::routing::Target;
 use engine::screening::AnswerRules;
 use engine::upstream::{Answer, Checkout};
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request, Response, Uri};
 use identify::identify;
 use ledger::model::Priority;
+use policy::{AppliedPolicy, OriginalRequest};
 use read::read;
+use recheck::Presented;
 use route::route;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +68,7 @@ struct IdentifiedRequest {
     route: Route,
     caller: Arc<Caller>,
     headers: HeaderMap,
+    uri: Uri,
     body: Body,
     /// Its files, where they were read before the pipeline began.
     upload: Option<Arc<Upload>>,
@@ -73,6 +79,10 @@ struct IdentifiedRequest {
 /// A request that is understood: for whom, how urgent, of which pool, how large.
 struct ReadRequest {
     caller: Arc<Caller>,
+    presented: Presented,
+    original: OriginalRequest,
+    /// The policy that turned `original` into `body`, `asked` and `screening`.
+    policy: AppliedPolicy,
     /// The session that it counts in, where its key limits them.
     session: Option<Box<Session>>,
     /// Those that the upstream gets.

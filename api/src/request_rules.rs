@@ -5,7 +5,7 @@ mod firewall;
 mod tags;
 mod tool_loops;
 
-pub(crate) use firewall::screened;
+pub(crate) use firewall::{screen_for, screened};
 pub(crate) use tags::tag;
 
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! One line from its file through the pipeline, as often as it takes to a result. What a client would try again later waits here.
 
-use crate::service::Service;
+use crate::service::{self, CheckedPolicy, Service, ServiceResult};
 use crate::work::{Outcome, Slot, Stage, tenants};
 use crate::{input, results};
 use axum::body::Body;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::batches::{Costs, LineResult, Totals};
-use store::identity::{PayerError, RouteGroup};
+use store::identity::{Caller, PayerError};
 use tokio::time::{Instant, sleep};
 
 /// How often a provider may fail a line, at no cost, before that is its result. It waits twice as long each time.
@@ -74,13 +74,14 @@ async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
     let route = input::route(&work.batch.terms.endpoint);
     loop {
         let mut context = context(slot, route.as_ref());
-        let Ok(target) = crate::service::target_for(slot) else { return Outcome::Unanswered };
+        let Ok(target) = service::target_for(slot) else { return Outcome::Unanswered };
         let is_unanswered = Arc::new(AtomicBool::new(false));
         let line = Line {
             slot: slot.clone(),
             service: service.clone(),
             session: None,
             target,
+            checked: CheckedPolicy::default(),
             is_unanswered: is_unanswered.clone(),
         };
         let outcome = once(line, route.clone(), &mut context).await;
@@ -141,9 +142,14 @@ async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext
         look = (look * 2).min(Duration::from_millis(100));
     };
     context.caller = Some(caller.clone());
-    let group = RouteGroup::of(&route);
-    if !caller.scopes.allows(group) {
-        return Err(Error::RouteNotAllowed { group: group.as_str() });
+    work.check_scope(&caller)?;
+    line.checked = CheckedPolicy::current(app, &caller);
+    if line.target.is_some() && slot.state().remote.is_none() {
+        if caller.regions().is_some() {
+            service::give_up(work, "the team is restricted to regions").await;
+        }
+        // The target must be at least as recent as `line.checked`.
+        line.target = service::target_for(&slot).ok().flatten().filter(|_| caller.regions().is_none());
     }
     line.session = app.admission.session_of_batch(&caller, &work.batch).await?;
     if let Some(found) = line.target.as_ref().and_then(|_| app.pools.find(&work.batch.model)) {
@@ -229,6 +235,7 @@ struct Line {
     session: Option<Session>,
     /// The target whose batch service is to answer it.
     target: Option<Arc<Target>>,
+    checked: CheckedPolicy,
     is_unanswered: Arc<AtomicBool>,
 }
 
@@ -252,6 +259,14 @@ impl BatchLine for Line {
         self.session.clone()
     }
 
+    fn caller(&self) -> BoxFuture<'_, Result<Arc<Caller>, Error>> {
+        Box::pin(async {
+            let caller = self.slot.work.caller().await?;
+            self.slot.work.check_scope(&caller)?;
+            Ok(caller)
+        })
+    }
+
     fn service(&self) -> Option<&Arc<Target>> {
         self.target.as_ref()
     }
@@ -267,10 +282,13 @@ impl BatchLine for Line {
             let Some(target) = &self.target else {
                 return self.may_send().await.then_some(None).ok_or(Error::Draining);
             };
-            let answer = self.service.answer(&self.slot, target, (path, body.joined())).await;
-            self.is_unanswered.store(answer.is_none(), Ordering::Relaxed);
+            let result = self.service.answer(&self.slot, (target, &self.checked), (path, body.joined())).await;
+            self.is_unanswered.store(matches!(result, ServiceResult::Unanswered), Ordering::Relaxed);
             self.slot.enter(Stage::Running);
-            answer.map(Some).ok_or(Error::Draining)
+            match result {
+                ServiceResult::Answered(response) => Ok(Some(response)),
+                ServiceResult::Unanswered | ServiceResult::PolicyChanged => Err(Error::Draining),
+            }
         })
     }
 

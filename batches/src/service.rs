@@ -7,6 +7,7 @@ use crate::input;
 use crate::shared::{HOUR_US, Shared};
 use crate::work::{Slot, Stage, Work};
 use bytes::Bytes;
+use engine::App;
 use engine::routing::Target;
 use forms::{Answers, Remote, Standing};
 use futures_util::FutureExt;
@@ -99,28 +100,75 @@ impl fmt::Debug for Service {
     }
 }
 
+/// The policy that a line was checked against. A line waits for capacity and for other lines before it is submitted, and is checked again
+/// if any of this has changed by then.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CheckedPolicy {
+    team: Option<[u8; 16]>,
+    /// The versions of the key, its user and its team.
+    versions: [u64; 3],
+    firewall_version: u64,
+    models_version: u64,
+}
+
+impl CheckedPolicy {
+    pub(crate) fn current(app: &App, caller: &Caller) -> Self {
+        Self {
+            team: caller.team,
+            versions: caller.versions,
+            firewall_version: app.firewall.version(),
+            models_version: *app.pools.changes().borrow(),
+        }
+    }
+}
+
+/// The result of offering a line to a provider's batch service.
+pub(crate) enum ServiceResult {
+    Answered(Response<Bytes>),
+    /// The line has to be sent as an ordinary request.
+    Unanswered,
+    /// The line was not submitted, and has to go through the pipeline again.
+    PolicyChanged,
+}
+
 struct Gathered {
+    checked: CheckedPolicy,
+    target: Arc<Target>,
     slot: Arc<Slot>,
     path: String,
     body: Bytes,
-    /// Dropped once the line is at the provider, or will not be.
-    _over: oneshot::Sender<()>,
+    /// Receives a value if policy has changed. It is dropped once the line is at the provider, or will not be.
+    over: oneshot::Sender<()>,
 }
 
 impl Service {
-    /// The provider's answer to a line that is written for this path; none where it has none, and the line is to run here.
+    /// Submits a line that is written for this path, unless the provider has it already, and waits for its result.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
-        target: &Arc<Target>,
+        (target, checked): (&Arc<Target>, &CheckedPolicy),
         (path, body): (&str, Bytes),
-    ) -> Option<Response<Bytes>> {
+    ) -> ServiceResult {
         if slot.state().remote.is_none() {
             let (over, is_over) = oneshot::channel();
             slot.enter(Stage::Gathering);
-            self.gather(Gathered { slot: slot.clone(), path: path.to_owned(), body, _over: over }, target);
-            let _ = is_over.await;
+            self.gather(Gathered {
+                checked: checked.clone(),
+                target: target.clone(),
+                slot: slot.clone(),
+                path: path.to_owned(),
+                body,
+                over,
+            });
+            if is_over.await.is_ok() {
+                return ServiceResult::PolicyChanged;
+            }
         }
+        self.response(slot, target).await.map_or(ServiceResult::Unanswered, ServiceResult::Answered)
+    }
+
+    /// Waits for the provider's response to a submitted line.
+    async fn response(&self, slot: &Slot, target: &Arc<Target>) -> Option<Response<Bytes>> {
         let id = slot.state().remote.clone()?;
         slot.enter(Stage::AtService);
         let answers = {
@@ -139,15 +187,15 @@ impl Service {
         Some(response)
     }
 
-    fn gather(self: &Arc<Self>, line: Gathered, target: &Arc<Target>) {
+    fn gather(self: &Arc<Self>, line: Gathered) {
         let (work, mut gathered) = (line.slot.work.clone(), locked(&self.gathered));
         if gathered.is_empty() {
-            tokio::spawn(self.clone().submit_all(work, target.clone()));
+            tokio::spawn(self.clone().submit_all(work));
         }
         gathered.push(line);
     }
 
-    async fn submit_all(self: Arc<Self>, work: Arc<Work>, target: Arc<Target>) {
+    async fn submit_all(self: Arc<Self>, work: Arc<Work>) {
         let mut before = 0;
         for _ in 0..WAITS_MAX {
             sleep(QUIET).await;
@@ -156,6 +204,14 @@ impl Service {
             }
         }
         let gathered = std::mem::take(&mut *locked(&self.gathered));
+        let current = work.caller().await.ok().map(|caller| CheckedPolicy::current(&work.shared.app, &caller));
+        let (gathered, outdated): (Vec<_>, Vec<_>) =
+            gathered.into_iter().partition(|line| current.as_ref() == Some(&line.checked));
+        for line in outdated {
+            // A line that was given back no longer listens.
+            let _ = line.over.send(());
+        }
+        let Some(target) = gathered.last().map(|line| line.target.clone()) else { return };
         let mut by_path: BTreeMap<String, Vec<Gathered>> = BTreeMap::new();
         let may_go = work.progress.borrow().service_in_use().is_some() && !work.closing.is_cancelled();
         for line in gathered.into_iter().filter(|line| may_go && line.slot.enter(Stage::Submitting)) {
@@ -182,7 +238,7 @@ async fn submit(work: &Work, target: &Target, path: &str, lines: Vec<Gathered>) 
 }
 
 /// Has further lines run here.
-async fn give_up(work: &Work, why: &str) {
+pub(crate) async fn give_up(work: &Work, why: &str) {
     tracing::warn!(batch = work.batch.name(), why, "a provider's batch service takes no lines; they run here");
     let why = format!("it did not take the lines ({why}), so that they run here");
     work.progress.send_if_modified(|progress| {

@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::batches::{Batch, Line, LineResult, Progress, Report};
-use store::identity::{Caller, KeyHash, KeyRef, LookupError, StoreError};
+use store::identity::{Caller, KeyHash, KeyRef, LookupError, RouteGroup, StoreError};
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -155,6 +155,12 @@ impl Work {
         let caller =
             found.map_err(|why| if why == LookupError::StoresDown { Error::KeysUnavailable } else { Error::BadKey })?;
         api::batches::payer(app, caller, &self.headers).await
+    }
+
+    /// Checks that the caller's key may use the batch's endpoint.
+    pub(crate) fn check_scope(&self, caller: &Caller) -> Result<(), Error> {
+        let group = RouteGroup::of(&crate::input::route(&self.batch.terms.endpoint).ok_or(Error::Internal)?);
+        if caller.scopes.allows(group) { Ok(()) } else { Err(Error::RouteNotAllowed { group: group.as_str() }) }
     }
 
     /// Says why lines do not start.

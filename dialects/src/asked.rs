@@ -10,6 +10,7 @@ use super::{Wire, not_json, splice};
 use crate::chat::{Head, Service};
 use crate::error::Error;
 use crate::kinds::Kind;
+use crate::model_fields::ModelField;
 use crate::stretches::{self, Cuts};
 use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, Piece, TextHash, Tokenizer};
 use memchr::memmem::Finder;
@@ -38,6 +39,8 @@ pub struct RequestOutline {
     /// Just after the opening brace of the body.
     pub(super) open: usize,
     pub(super) models: Vec<Range<usize>>,
+    /// Whether a field besides `model` can make an upstream use another model.
+    pub has_extra_model_fields: bool,
     pub(super) caps: Vec<Cap>,
     /// Objects that lack the cap which belongs into them.
     pub(super) homes: Vec<Home>,
@@ -82,6 +85,12 @@ pub(crate) enum Top {
     Other(&'static str),
     /// Gemini's `generationConfig`.
     Generation,
+    /// A field besides `model` that can make an upstream use another model.
+    ExtraModel,
+}
+
+fn extra_model_field(name: &str) -> Option<Top> {
+    ModelField::from_name(name).map(|_| Top::ExtraModel)
 }
 
 /// What a dialect calls things.
@@ -100,7 +109,7 @@ struct KnownTop<N>(Top, PhantomData<N>);
 
 impl<N: Names> Field for KnownTop<N> {
     fn named(name: &str) -> Option<Self> {
-        N::named(name).map(|top| Self(top, PhantomData))
+        N::named(name).or_else(|| extra_model_field(name)).map(|top| Self(top, PhantomData))
     }
 }
 
@@ -145,7 +154,7 @@ pub(crate) fn read_kind(
     let Members(members) = serde_json::from_str(text).map_err(|cause| not_json(&cause))?;
     let mut asked = RequestOutline { kind: Some(kind), ..RequestOutline::empty(kind.wire, text) };
     for (name, raw) in members {
-        match named(&name) {
+        match named(&name).or_else(|| extra_model_field(&name)) {
             // As a form says it.
             Some(Top::Stream) => asked.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
             Some(top) => asked.take::<ByRow>(text, top, raw)?,
@@ -169,6 +178,7 @@ impl RequestOutline {
             head: Head { choices: 1, ..Head::default() },
             open: text.find('{').map_or(0, |at| at + 1),
             models: Vec::new(),
+            has_extra_model_fields: false,
             caps: Vec::new(),
             homes: Vec::new(),
             stream_options: Vec::new(),
@@ -215,6 +225,7 @@ impl RequestOutline {
             Top::Schema(name) => self.schemas.push((name, at)),
             Top::Other(name) => self.others.push((name, at)),
             Top::Generation => self.take_generation(text, raw, at.start)?,
+            Top::ExtraModel => self.has_extra_model_fields = true,
         }
         Ok(())
     }
@@ -292,6 +303,11 @@ impl RequestOutline {
         let mut known = self.others.iter().chain(&self.schemas).chain(&self.prompts);
         let (_, at) = known.rfind(|(known, _)| *known == name)?;
         from_utf8(body.get(at.clone())?).ok()
+    }
+
+    /// Returns the value of every `tools` field, including duplicates.
+    pub fn tool_lists<'a>(&self, body: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        self.schemas.iter().filter(|(name, _)| *name == "tools").filter_map(|(_, at)| body.get(at.clone()))
     }
 
     /// What the model reads as messages, with their names.

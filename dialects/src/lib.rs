@@ -24,6 +24,7 @@ pub mod json;
 pub mod kinds;
 mod lanes;
 pub mod messages;
+pub mod model_fields;
 pub mod models;
 pub mod openai;
 mod outgoing;

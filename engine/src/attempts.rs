@@ -172,6 +172,12 @@ impl Attempts {
         Self { only: Some(target), ..Self::default() }
     }
 
+    /// Restarts routing at `pool`. The attempt count, the deadline and the last failure carry over.
+    pub fn restart(&mut self, pool: &Pool) {
+        let Self { calls, repeats, conversation, streamed, deadline, failed, .. } = std::mem::take(self);
+        *self = Self { calls, repeats, conversation, streamed, deadline, failed, ..Self::new(pool) };
+    }
+
     /// When the request has to be over, counted from its first call.
     pub fn deadline(&mut self, request_max: Duration) -> Instant {
         *self.deadline.get_or_insert_with(|| Instant::now() + request_max)

@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use http::Response;
 use std::fmt::Debug;
 use std::sync::Arc;
+use store::identity::Caller;
 use store::prices::Price;
 
 /// How the names of what nodes ask each other about files and batches begin.
@@ -18,6 +19,12 @@ pub const ASKED: &str = "batches/";
 pub trait BatchLine: Debug + Send + Sync {
     /// The session of its batch; none while scheduling is off.
     fn session(&self) -> Option<Session>;
+
+    /// Looks up the batch's caller again.
+    ///
+    /// # Errors
+    /// The batch's API key can no longer use this endpoint, or cannot be checked.
+    fn caller(&self) -> BoxFuture<'_, Result<Arc<Caller>, Error>>;
 
     /// The target whose batch service is to answer it, instead of a call.
     fn service(&self) -> Option<&Arc<Target>>;

@@ -12,7 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let rule = Rule { modes: [(For::Cluster, Mode::Redact)].into(), ..Rule::default() };
     let rules = builtin::names().map(|name| (name.to_owned(), rule.clone())).collect();
     let scanner = Scanner::new(&RuleSet { rules, ..RuleSet::default() })?;
-    let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "" }, Way::Request);
+    let modes = scanner.modes(Whose::default(), Way::Request);
     let mut found = Vec::new();
     for round in 0..rounds {
         // As the value of another member a text is new to the scanner.

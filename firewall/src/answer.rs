@@ -285,7 +285,7 @@ mod tests {
         let rule = |mode| Rule { modes: [(For::Cluster, mode)].into(), ..Rule::default() };
         let rules = modes.iter().map(|(name, mode)| ((*name).to_owned(), rule(*mode))).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Answer);
+        let modes = scanner.modes(Whose::default(), Way::Answer);
         (scanner, modes)
     }
 

@@ -246,7 +246,7 @@ mod tests {
         };
         let rules = [("email".to_owned(), rule(Finds::BuiltIn)), ("pin".to_owned(), digits)].into();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Answer);
+        let modes = scanner.modes(Whose::default(), Way::Answer);
         let mut values = StandIns::new([1; 32]);
         let own = values.put("words", Class::Personal, "a \\\"b\"").to_owned();
         let [mail, pin] = [("email", "x@y.de"), ("pin", "12345678")].map(|(rule, text)| values.text(rule, text, 6));
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn json_that_breaks_off_goes_on_as_it_is() {
         let scanner = Arc::new(Scanner::new(&RuleSet::default()).unwrap());
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Answer);
+        let modes = scanner.modes(Whose::default(), Way::Answer);
         for text in [r#"{"a":"b\"#, r#"{"a":"b\u00"#, r#"{"a":12345678"#, "\"", r#""\ud83d\n x"#, "plain é"] {
             let (mut json, mut out) = (JsonText::new(scanner.clone(), modes.clone(), Goes::ToClient), String::new());
             let mut write = |step: Step<'_>| {

@@ -43,7 +43,7 @@ pub struct RuleSet {
 pub struct Rule {
     /// What it looks for.
     pub finds: Finds,
-    /// What it does, for whom. Where several hold for a request, that of its key counts, then of its team, its model, and the cluster.
+    /// The modes by scope. The key's mode takes precedence, then the team's, the model's and the cluster's.
     pub modes: BTreeMap<For, Mode>,
     /// Only matches count that have one of these words shortly before them.
     pub near: Vec<String>,
@@ -281,7 +281,7 @@ pub enum Unreadable {
 pub enum For {
     /// Everybody.
     Cluster,
-    /// Requests for a model, by the name that clients use.
+    /// Requests for a model, by any of its [`ModelNames`].
     Model(String),
     /// A team's keys.
     Team([u8; 16]),
@@ -290,10 +290,11 @@ pub enum For {
 }
 
 impl For {
+    /// Whether this scope covers the caller or the model that receives the request.
     fn holds(&self, whose: Whose<'_>) -> bool {
         match self {
             Self::Cluster => true,
-            Self::Model(model) => model == whose.model,
+            Self::Model(model) => whose.model.contains(&model.as_str()),
             Self::Team(team) => whose.team == Some(*team),
             Self::Key(key) => *key == whose.key,
         }
@@ -343,22 +344,46 @@ impl<'de> Deserialize<'de> for For {
     }
 }
 
-/// Whose request it is.
-#[derive(Clone, Copy, Debug)]
+/// The names of one model: the requested name, the name after aliases, and the configured name or pattern that serves it.
+pub type ModelNames<'a> = [&'a str; 3];
+
+/// The caller and the models of a request.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Whose<'a> {
     /// Its key.
     pub key: [u8; 16],
     /// The key's team.
     pub team: Option<[u8; 16]>,
-    /// The model that it asks for.
-    pub model: &'a str,
+    /// The model that receives the request. Only this model's exceptions apply.
+    pub model: ModelNames<'a>,
+    /// Other models whose modes also apply, such as the requested model when a fallback serves the request.
+    pub other_models: &'a [ModelNames<'a>],
+}
+
+impl Whose<'_> {
+    /// Returns the request once for each of its models.
+    fn per_model(self) -> impl Iterator<Item = Self> {
+        std::iter::once(self).chain(self.other_models.iter().map(move |&model| Self { model, ..self }))
+    }
 }
 
 impl Rule {
-    /// What it does with a request.
+    /// Returns the rule's mode for a request, which is the strictest mode among the request's models.
     pub fn mode(&self, whose: Whose<'_>) -> Mode {
-        // The narrowest comes last.
-        self.modes.iter().rfind(|(of, _)| of.holds(whose)).map_or(Mode::Disabled, |(_, mode)| *mode)
+        whose.per_model().map(|whose| self.mode_for_one_model(whose)).max().unwrap_or_default()
+    }
+
+    fn mode_for_one_model(&self, whose: Whose<'_>) -> Mode {
+        // The narrowest scope comes last.
+        let mut matching = self.modes.iter().rev().filter(|(of, _)| of.holds(whose));
+        match matching.next() {
+            // No name of a model can weaken the mode that is set for another of its names.
+            Some((For::Model(_), &mode)) => {
+                matching.filter(|(of, _)| matches!(of, For::Model(_))).map(|(_, mode)| *mode).fold(mode, Mode::max)
+            }
+            Some((_, &mode)) => mode,
+            None => Mode::Disabled,
+        }
     }
 
     /// Whose exceptions hold for a request beside those of all.
@@ -396,7 +421,13 @@ impl RuleSet {
 
     /// Whether a request is that of a coding agent.
     pub fn is_of_coding_agent(&self, whose: Whose<'_>) -> bool {
-        self.coding_agents.iter().any(|of| of.holds(whose))
+        self.coding_agents.iter().any(|of| whose.per_model().any(|whose| of.holds(whose)))
+    }
+
+    /// Whether any rule has a mode or an exception for a specific model.
+    pub fn has_model_scopes(&self) -> bool {
+        let mut scopes = self.rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
+        scopes.any(|of| matches!(of, For::Model(_)))
     }
 
     /// Holds the rules against their limits; patterns are looked at when they are built.
@@ -464,11 +495,28 @@ mod tests {
             (For::Key(key), Mode::Enforce),
         ];
         let rule = Rule { modes: modes.into(), ..Rule::default() };
-        let mode = |key, team, model| rule.mode(Whose { key, team, model });
+        let mode = |key, team, model| rule.mode(Whose { key, team, model: [model; 3], other_models: &[] });
         assert_eq!(mode(key, Some(team), "m"), Mode::Enforce);
         assert_eq!(mode([3; 16], Some(team), "m"), Mode::Redact);
         assert_eq!(mode([3; 16], None, "m"), Mode::Disabled);
         assert_eq!(mode([3; 16], None, "n"), Mode::Monitor);
+    }
+
+    #[test]
+    fn the_strictest_mode_among_all_names_and_models_applies() {
+        let model = |name: &str| For::Model(name.to_owned());
+        let modes = [
+            (For::Cluster, Mode::Redact),
+            (model("alias"), Mode::Disabled),
+            (model("external-*"), Mode::Enforce),
+            (model("in-house"), Mode::Disabled),
+        ];
+        let rule = Rule { modes: modes.into(), ..Rule::default() };
+        let mode = |model, other_models| rule.mode(Whose { model, other_models, ..Whose::default() });
+        assert_eq!(mode(["alias", "external-1", "external-*"], &[]), Mode::Enforce);
+        assert_eq!(mode(["other-alias", "in-house", "in-house"], &[]), Mode::Disabled);
+        assert_eq!(mode(["fallback"; 3], &[["in-house"; 3]]), Mode::Redact);
+        assert_eq!(mode(["in-house"; 3], &[["primary"; 3]]), Mode::Redact);
     }
 
     #[test]

@@ -466,7 +466,7 @@ mod tests {
     }
 
     fn found(scanner: &Scanner, text: &str, member: &str) -> Vec<String> {
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Request);
+        let modes = scanner.modes(Whose::default(), Way::Request);
         let shown = |found: Found| format!("{}:{}", scanner.name(found.rule), &text[found.at]);
         scanner.find(&modes, text, member).into_iter().map(shown).collect()
     }
@@ -599,7 +599,7 @@ mod tests {
         let scanner = scanner(&[("email", Rule { allow: vec!["a@b.de".to_owned()], allow_for, ..Rule::default() })]);
         let text = "a@b.de x@partner.de c@d.de";
         for (team, expected) in [(None, 2), (Some([2; 16]), 1), (Some([3; 16]), 2)] {
-            let modes = scanner.modes(Whose { key: [0; 16], team, model: "m" }, Way::Request);
+            let modes = scanner.modes(Whose { team, ..Whose::default() }, Way::Request);
             assert_eq!(scanner.find(&modes, text, "").len(), expected, "{team:?}");
         }
     }

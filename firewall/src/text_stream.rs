@@ -142,7 +142,7 @@ mod tests {
     });
 
     fn modes() -> Modes {
-        SCANNER.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Answer)
+        SCANNER.modes(Whose::default(), Way::Answer)
     }
 
     /// What goes on, with texts joined, and how often each rule found something.
@@ -207,7 +207,7 @@ mod tests {
         let rule = || Rule { modes: [(For::Cluster, Mode::Redact)].into(), ..Rule::default() };
         let rules = crate::builtin::names().map(|name| (name.to_owned(), rule())).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Answer);
+        let modes = scanner.modes(Whose::default(), Way::Answer);
         let shown = |pieces: &[&str]| {
             let (mut stream, mut out, mut most) = (TextStream::new(scanner.clone(), modes.clone()), String::new(), 0);
             let mut write = |part: Part<'_>| match part {

@@ -2,6 +2,7 @@
 
 mod budgets;
 mod nodes;
+mod policy;
 mod services;
 mod tables;
 

@@ -63,6 +63,7 @@ mod loops;
 mod managed_stores;
 mod market;
 mod members;
+mod model_policy;
 mod model_quotas;
 mod models;
 mod month;

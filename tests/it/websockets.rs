@@ -1,6 +1,7 @@
 //! WebSockets: Responses in front of a provider that has none, and conversations by voice.
 
 mod voice;
+mod voice_policy;
 
 use crate::people::done;
 use crate::rig::{PATIENCE, app, client_with, idle, usage_rows};

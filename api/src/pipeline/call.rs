@@ -2,6 +2,7 @@
 
 use super::around_call::{BrokenCall, await_first_words, await_whole, begins_by, call_terms, intent, terms};
 use super::connect::{Connected, LateRequest, connect};
+use super::recheck::{self, Rechecked};
 use super::verdict::{CallFacts, Came, Verdict, verdict};
 use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided, market, replicas};
 use crate::outgoing::Outgoing;
@@ -40,6 +41,18 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
     let kept = read.checkout.take();
+    if recheck::is_due(&read, context) {
+        // An admission that is dropped here is refunded in full.
+        match Box::pin(recheck::recheck(app, &mut read, &chosen, context)).await? {
+            Rechecked::Send => {}
+            Rechecked::Renew => {
+                let routed = RoutedRequest { read, chosen };
+                let late = LateRequest { routed, expired: *admitted, checkout: kept, backoff: Duration::ZERO };
+                return Ok(Turn::Late(Box::new(late)));
+            }
+            Rechecked::Reroute => return Ok(Turn::Again(read)),
+        }
+    }
     if read.attempts.replicas.need.is_some() && !Box::pin(replicas::locate(app, &mut read, &admitted)).await {
         read.attempts.unfit(&chosen, Error::UpstreamUnreachable);
         return Ok(Turn::Again(read));

@@ -26,5 +26,5 @@ pub(super) async fn identify(
     };
     context.caller = Some(caller.clone());
     let (upload, line) = (head.extensions.remove(), head.extensions.remove());
-    Ok(Box::new(IdentifiedRequest { route, caller, headers: head.headers, body, upload, line }))
+    Ok(Box::new(IdentifiedRequest { route, caller, headers: head.headers, uri: head.uri, body, upload, line }))
 }

@@ -11,22 +11,23 @@ use http::HeaderMap;
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Takes the person out of headers and body, and has the caller be that person where the body names it.
-pub(super) async fn take_out(
+/// Takes the person out of headers and body, and has the caller be that person where the body names it. Returns the person's name.
+pub(crate) async fn take_out(
     app: &App,
     caller: &mut Arc<Caller>,
     headers: &mut HeaderMap,
     body: &mut Bytes,
     context: &mut RequestContext,
-) -> Result<(), Error> {
-    let Some(by) = caller.people_by() else { return Ok(()) };
+) -> Result<Option<String>, Error> {
+    let Some(by) = caller.people_by() else { return Ok(None) };
+    let is_in_body = by == IN_BODY;
     // Also where a target lets headers of clients through.
-    headers.remove(by);
-    let Some((name, without)) = off_reactor(body, without_person).await? else { return Ok(()) };
+    let in_header = headers.remove(by).filter(|_| !is_in_body);
+    let in_header = in_header.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+    let Some((name, without)) = off_reactor(body, without_person).await? else { return Ok(in_header) };
     *body = without.into();
-    if let Some(name) = name.filter(|_| by == IN_BODY) {
-        *caller = app.identity.as_person(caller, &name).await?;
-        context.caller = Some(caller.clone());
-    }
-    Ok(())
+    let Some(name) = name.filter(|_| is_in_body) else { return Ok(in_header) };
+    *caller = app.identity.as_person(caller, &name).await?;
+    context.caller = Some(caller.clone());
+    Ok(Some(name))
 }

@@ -1,24 +1,26 @@
 //! The second step: what is asked, of which pool, and how much it may cost.
 
+use super::policy::{AppliedPolicy, OriginalRequest, ScreenedRequest};
+use super::recheck::Presented;
 use super::{IdentifiedRequest, ReadRequest, attached, cache, person};
-use crate::fit::estimate_cost;
+use crate::model_policy::{self, ModelNames, find};
 use crate::outgoing::PreparedRequest;
 use crate::{request_rules, responses};
 use dialects::Wire;
 use dialects::conversation::Conversation;
 use dialects::habits::{PlainRequest, without_litellms};
+use dialects::kinds::REALTIME_TRANSCRIPTION;
 use engine::app::App;
 use engine::attempts::Attempts;
 use engine::error::Error;
 use engine::off_reactor::pass_off_reactor;
 use engine::request_context::RequestContext;
-use engine::routing::ResolvedModel;
 use engine::session_names::NamedSession;
 use engine::{body, priority, upstream};
 use http::{HeaderMap, HeaderName};
 use ledger::model::Priority;
 use std::sync::Arc;
-use store::identity::{Caller, read_tag};
+use store::identity::read_tag;
 
 /// Reads the body, finds the pool, and works out how much the request may cost at worst.
 pub(super) async fn read(
@@ -26,12 +28,13 @@ pub(super) async fn read(
     identified: Box<IdentifiedRequest>,
     context: &mut RequestContext,
 ) -> Result<Box<ReadRequest>, Error> {
-    let IdentifiedRequest { route, mut caller, mut headers, body, upload, line } = *identified;
+    let IdentifiedRequest { route, mut caller, mut headers, uri, body, upload, line } = *identified;
     let (mut body, files) = body::collect_any(&app.bodies, (&route, &headers), body, context).await?;
     let upload = upload.or(files);
-    if caller.people_by().is_some() {
-        Box::pin(person::take_out(app, &mut caller, &mut headers, &mut body, context)).await?;
-    }
+    let end_user = match caller.people_by() {
+        Some(_) => Box::pin(person::take_out(app, &mut caller, &mut headers, &mut body, context)).await?,
+        None => None,
+    };
     let (body, conversation) = responses::load_conversation(app, route.wire, &caller, context, body).await?;
     let is_array = route.is_array;
     let (asked, plain) = pass_off_reactor(&body, {
@@ -64,30 +67,41 @@ pub(super) async fn read(
         Some(_) => Priority::GAPS,
     };
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
-    let model = line.as_ref().map_or(head.model.as_str(), |line| &line.asked);
-    let found = match find(app, &caller, model) {
+    let model: Arc<str> = head.model.as_str().into();
+    let found = match &line {
+        Some(line) => model_policy::check_line(app, &caller, line),
+        None => find(app, &caller, &model),
+    };
+    let requested = match found {
         // The group may have it since a moment ago.
-        Err(Error::UnknownModel { .. }) => {
+        Err(Error::UnknownModel { .. }) if line.is_none() => {
             app.catch_up_models().await;
-            find(app, &caller, model)?
+            find(app, &caller, &model)?
         }
         found => found?,
     };
-    // A conversation by voice stays where it was opened, as long as its key may ask for that model.
-    let found = line.as_ref().map_or(found, |line| line.found.clone());
+    // A realtime session stays at the model that accepted it.
+    let found = line.as_ref().map_or(&requested, |line| &line.found).clone();
     context.pool = Some(found.pool.label.clone());
     let said = (caller.pass.is_none() && app.caches.may_have(&caller)).then(|| body.clone());
     if said.is_some() {
-        context.firewall_version = app.firewall.now().document.as_ref().map_or(0, |document| document.number);
+        context.firewall_version = app.firewall.version();
     }
-    let (asked, body, screening) =
-        request_rules::screened(app, &route, (&caller, found.pool.tokenizer), asked, body, context).await?;
-    let (head, wire) = (&asked.head, asked.wire);
+    let transcribers = match asked.kind == Some(&REALTIME_TRANSCRIPTION) {
+        true => model_policy::check_secondary(app, &caller, &model)?,
+        false => Vec::new(),
+    };
+    let name = line.as_ref().map_or(&model, |line| &line.asked).clone();
+    let original = OriginalRequest { route, asked, body, name, requested, transcribers };
+    let receiver = ModelNames::new(line.as_ref().map_or(&model, |line| &line.model).clone(), &found);
+    let policy = AppliedPolicy::current(app, &caller, &original, receiver).await?;
+    let screened = policy.apply(app, (&caller, found.pool.tokenizer), &original, context).await?;
+    let ScreenedRequest { asked, body, screening, .. } = &screened;
     context
         .trace
         .iter()
         .filter(|_| asked.kind.is_none())
-        .for_each(|trace| trace.asked(wire, &body, screening.is_some()));
+        .for_each(|trace| trace.asked(asked.wire, body, screening.is_some()));
     // A buyer gets what it bought, and not what stands behind that: it may be a vendor's.
     let mut attempts = if caller.pass.is_none() { Attempts::new(&found.pool) } else { Attempts::default() };
     if let Some(line) = &line {
@@ -97,22 +111,23 @@ pub(super) async fn read(
     if let Some(target) = service {
         attempts = Attempts::only(target.clone());
     }
-    attempts.streamed = head.stream;
+    attempts.streamed = asked.head.stream;
     if asked.kind.is_none() && (found.pool.targets.len() > 1 || found.pool.accounts.is_some()) {
         let asked = asked.clone();
-        attempts.conversation = pass_off_reactor(&body, move |body| Conversation::of(&asked, body)).await?;
+        attempts.conversation = pass_off_reactor(body, move |body| Conversation::of(&asked, body)).await?;
     }
     let session = match (&batch, caller.session) {
         (Some(line), _) => line.session().map(Box::new),
         (None, Some(terms)) => {
-            let named = NamedSession::read(&headers, || asked.user_id(&body))?;
+            let named = NamedSession::read(&headers, || asked.user_id(body))?;
             Box::pin(app.admission.session(caller.key_id, terms, &named)).await?.map(Box::new)
         }
         (None, None) => None,
     };
-    let of = (&*caller, session.as_deref());
-    let attached = attached(upload.as_deref(), line.as_deref());
-    let fit = estimate_cost(app, of, &asked, (&body, attached), found, head.model.as_str().into()).await?;
+    let payer = (&caller, session.as_deref());
+    let request = (&original, attached(upload.as_deref(), line.as_deref()));
+    let (ScreenedRequest { asked, body, screening, policy }, fit) =
+        screened.estimate(app, payer, request, (model, found), context).await?;
     context.pool = Some(fit.found.pool.label.clone());
     if fit.found.pool.replicas.is_some() && !app.replicas.has_ready(&fit.found.pool.label, &[]) {
         // A replica has to start first: whoever names no time waits as long as anybody may.
@@ -121,6 +136,9 @@ pub(super) async fn read(
     let kept = upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
     let mut read = Box::new(ReadRequest {
         caller,
+        presented: Presented { headers: HeaderMap::new(), uri, end_user },
+        original,
+        policy,
         session,
         headers: kept,
         body,
@@ -144,6 +162,7 @@ pub(super) async fn read(
     if let Some(said) = said.filter(|_| !read.is_for_service()) {
         Box::pin(cache::look(app, &mut read, (&headers, &said), context)).await;
     }
+    read.presented.headers = headers;
     Ok(read)
 }
 
@@ -152,13 +171,4 @@ fn of_litellm(headers: &HeaderMap) -> impl Iterator<Item = String> + '_ {
     const KNOWN: [&str; 4] = ["x-litellm-api-key", "x-litellm-tags", "x-litellm-session-id", "x-litellm-trace-id"];
     let names = headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with("x-litellm-"));
     names.filter(|name| !KNOWN.contains(name)).map(str::to_owned)
-}
-
-/// Finds the pool of a model that the caller may use.
-pub(crate) fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
-    let found = app.pools.find(model).ok_or_else(|| Error::UnknownModel { model: model.to_owned() })?;
-    if !caller.models.allows(model) && !caller.models.allows(&found.model) {
-        return Err(Error::ModelNotAllowed { model: model.to_owned() });
-    }
-    Ok(found)
 }

@@ -1,7 +1,6 @@
 //! The third step: the target that is to serve the request.
 
-use super::{ReadRequest, RoutedRequest, attached, connect, market, replicas};
-use crate::fit::{CostEstimate, estimate_cost};
+use super::{ReadRequest, RoutedRequest, connect, market, replicas};
 use engine::app::App;
 use engine::attempts::{FinalFailure, Needs};
 use engine::error::Error;
@@ -69,25 +68,25 @@ pub(super) async fn route(
             connect::warm_up(app, &read, &chosen, context).await;
             return Ok(RoutedRequest { read, chosen });
         }
-        let Some(fit) = fall_back(app, &mut read).await else {
+        if !Box::pin(fall_back(app, &mut read, context)).await {
             return Err(Box::new(read.attempts.give_up(Error::UpstreamUnreachable)));
-        };
-        tracing::debug!(request_id = %context.arrival.id, model = %fit.model, "falls back");
-        context.pool = Some(fit.found.pool.label.clone());
-        read.fit = fit;
+        }
+        tracing::debug!(request_id = %context.arrival.id, model = %read.fit.model, "falls back");
     }
 }
 
-/// The next model that stands behind the first and takes this request.
-async fn fall_back(app: &App, read: &mut ReadRequest) -> Option<CostEstimate> {
+/// Moves the request to the next fallback model whose policy and context length allow it. Returns false if none is left.
+///
+/// An administrator configured the fallbacks, so they may serve a key that lists only the requested model.
+async fn fall_back(app: &App, read: &mut ReadRequest, context: &mut RequestContext) -> bool {
     while let Some(model) = read.attempts.fall_back() {
         let Some(found) = app.pools.find(&model) else { continue };
-        let body = (&read.body, attached(read.upload.as_deref(), None));
-        if let Ok(fit) =
-            estimate_cost(app, (&read.caller, read.session.as_deref()), &read.asked, body, found, model).await
-        {
-            return Some(fit);
+        let findings = context.findings.clone();
+        match read.move_to(app, model.clone(), (model.clone(), found), context).await {
+            Ok(()) => return true,
+            Err(error) => tracing::debug!(request_id = %context.arrival.id, %model, %error, "skipping a fallback"),
         }
+        context.findings = findings;
     }
-    None
+    false
 }

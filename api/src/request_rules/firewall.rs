@@ -1,5 +1,6 @@
 //! The firewall's look at a request, by the rules that are in force for its caller and its model.
 
+use crate::model_policy::ModelNames;
 use ::firewall::rules::{Mode, Whose};
 use bytes::Bytes;
 use dialects::asked::RequestOutline;
@@ -11,24 +12,39 @@ use engine::app::App;
 use engine::error::Error;
 use engine::off_reactor::pass_off_reactor;
 use engine::request_context::RequestContext;
-use engine::screening::{self, AnswerRules, Outside};
+use engine::screening::{self, AnswerRules, Outside, Screen};
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Has the firewall look at a request; gives it as it may go on, and what is to be done with its answer.
+/// Returns the rules for a request that `model` receives, or `None` if no rule is active. The modes of `others` also apply.
 ///
 /// # Errors
-/// [`Error::Rule`] where a rule refuses it, [`Error::RulesUnavailable`] while this node lacks rules that others have.
+/// [`Error::RulesUnavailable`] while this node lacks the cluster's latest rules.
+pub(crate) fn screen_for<'a>(
+    app: &App,
+    caller: &Caller,
+    model: &ModelNames,
+    others: impl IntoIterator<Item = &'a ModelNames>,
+) -> Result<Option<Screen>, Error> {
+    let others: Vec<_> = others.into_iter().filter(|other| *other != model).map(ModelNames::as_strs).collect();
+    app.firewall.screen(Whose { key: caller.key_id, team: caller.team, model: model.as_strs(), other_models: &others })
+}
+
+/// Applies `screen` to a request. Returns the request as it may be forwarded, and the rules for its response. The findings replace those of
+/// an earlier screening, and are not counted twice.
+///
+/// # Errors
+/// [`Error::Rule`] if a rule blocks the request, and [`Error::RulesUnavailable`] if an external filter does not respond.
 pub(crate) async fn screened(
     app: &App,
     route: &Route,
-    (caller, tokenizer): (&Arc<Caller>, Tokenizer),
+    (caller, tokenizer, screen): (&Arc<Caller>, Tokenizer, Option<Screen>),
     asked: Arc<RequestOutline>,
     body: Bytes,
     context: &mut RequestContext,
 ) -> Result<(Arc<RequestOutline>, Bytes, Option<Arc<AnswerRules>>), Error> {
-    let whose = Whose { key: caller.key_id, team: caller.team, model: &asked.head.model };
-    let Some(screen) = app.firewall.screen(whose)? else { return Ok((asked, body, None)) };
+    let earlier = std::mem::take(&mut context.findings);
+    let Some(screen) = screen else { return Ok((asked, body, None)) };
     // Token numbers are looked at as the texts that they stand for, and go on as they are where nothing is found.
     let numbers =
         (asked.wire == Wire::Embeddings && asked.kind.is_none()).then(|| embed::readable(&body, tokenizer)).flatten();
@@ -42,7 +58,7 @@ pub(crate) async fn screened(
     let outside = || Outside { services, caller: caller.clone(), request };
     let findings = &mut context.findings;
     let outcome = Box::pin(screening::screen(screen, asked.wire, &readable, outside, findings)).await;
-    app.firewall_counts.note(findings);
+    app.firewall_counts.note(&findings.without(&earlier));
     if let (Err(Error::Rule { .. }), Some((rule, ..))) =
         (&outcome, findings.iter().find(|(_, mode, _)| *mode == Mode::Enforce))
     {

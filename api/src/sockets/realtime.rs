@@ -4,8 +4,10 @@
 //! This file opens and ends one; `events.rs` says what becomes of each event.
 
 mod events;
+mod policy;
 mod running;
 mod settings;
+mod transcripts;
 
 use super::{Asker, ClientSocket, Handshake, Heard};
 use crate::relay::{HeldCall, Line};
@@ -33,6 +35,7 @@ use store::identity::RouteGroup;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use transcripts::Transcripts;
 
 /// The maximum time that a provider can take to start the session.
 const BEGUN_WITHIN: Duration = Duration::from_secs(10);
@@ -55,11 +58,11 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
         return opened;
     };
     call.end(Ending::Answered { http_status: 200, usage: Usage::default() });
-    if screening.is_some_and(|rules| rules.outside.is_some()) {
+    if screening.as_ref().is_some_and(|rules| rules.outside.is_some()) {
         return reply::finish(&app, &context, Err(Error::NotScreened));
     }
     handshake.accept(RouteGroup::Audio, opened.into_parts().0.headers, move |asker, client| {
-        Conversation::new(asker, client, provider, on.line).serve()
+        Conversation::new(asker, client, provider, on.line, Transcripts::new(screening)).serve()
     })
 }
 
@@ -83,6 +86,7 @@ struct Conversation {
     provider: ProviderSocket,
     line: Line,
     settings: Settings,
+    transcripts: Transcripts,
     /// The provider has said that the session is there, and has yet to answer the gateway's own update.
     has_begun: bool,
     awaits_update: bool,
@@ -106,13 +110,14 @@ struct Conversation {
 }
 
 impl Conversation {
-    fn new(asker: Asker, client: ClientSocket, provider: ProviderSocket, line: Line) -> Self {
+    fn new(asker: Asker, client: ClientSocket, provider: ProviderSocket, line: Line, transcripts: Transcripts) -> Self {
         Self {
             asker,
             client,
             provider,
             line,
             settings: Settings::default(),
+            transcripts,
             has_begun: false,
             awaits_update: false,
             admitting: FuturesOrdered::new(),
@@ -176,7 +181,7 @@ impl Conversation {
     }
 
     async fn look(&mut self) -> Result<(), End> {
-        if let Some(error) = self.asker.has_ended(RouteGroup::Audio).await {
+        if let Err(error) = self.refresh_policy().await {
             return self.end_with(&error).await;
         }
         let now = Instant::now();

@@ -272,6 +272,7 @@ fn of_responses(event: &str, found: &mut Pieces) {
         Some("output_text" | "text" | "audio.transcript" | "audio_transcript" | "output_audio_transcript") => {
             What::Text
         }
+        None if kind == "conversation.item.input_audio_transcription.delta" => What::Text,
         Some("refusal") => What::Refusal,
         Some("reasoning_text" | "reasoning_summary_text" | "reasoning" | "reasoning_summary") => What::Thought,
         Some("function_call_arguments" | "mcp_call_arguments") => What::Arguments,

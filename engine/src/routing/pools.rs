@@ -167,6 +167,18 @@ impl Pools {
         (bound(&larger.pool) > bound(&found.pool)).then_some(larger)
     }
 
+    /// Returns the current configuration of a target that was chosen for `found`. Returns `None` if the target was removed, or now
+    /// has another address or upstream model.
+    pub fn current_target(&self, found: &ResolvedModel, target: &Target) -> Option<Arc<Target>> {
+        let pool = self.named(&found.pool.label).or_else(|| Some(self.find(&found.model)?.pool))?;
+        let is_same = |current: &&Arc<Target>| {
+            current.name == target.name
+                && current.base() == target.base()
+                && current.model_named(&found.model) == target.model_named(&found.model)
+        };
+        pool.targets.iter().find(is_same).filter(|_| pool.label == found.pool.label).cloned()
+    }
+
     /// Every pool of now, exact names first.
     pub fn all(&self) -> Vec<Arc<Pool>> {
         self.table().all().cloned().collect()

@@ -24,6 +24,13 @@ impl Findings {
         }
     }
 
+    /// Returns the findings whose rule and mode do not occur in `earlier`.
+    #[must_use]
+    pub fn without(&self, earlier: &Self) -> Self {
+        let new = self.0.iter().filter(|(of, _)| !earlier.0.contains_key(*of));
+        Self(new.map(|(of, count)| (of.clone(), *count)).collect())
+    }
+
     /// Whether nothing was found.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -20,7 +20,7 @@ pub use findings::Findings;
 pub use late_end::LateEnd;
 pub use outside::Outside;
 pub use outside_stream::OutsideStream;
-pub use requests::screen;
+pub use requests::{Screen, screen};
 pub use services::{Match, NamesModel};
 pub use streams::AnswerStream;
 
@@ -87,6 +87,11 @@ impl Firewall {
         if now.is_behind != is_behind {
             self.replace(InForce { document: now.document.clone(), scanner: now.scanner.clone(), is_behind });
         }
+    }
+
+    /// Returns the version of the active rules, or 0 if there are none.
+    pub fn version(&self) -> u64 {
+        self.now().document.as_ref().map_or(0, |document| document.number)
     }
 
     /// What is in force.

@@ -88,7 +88,7 @@ impl Firewall {
 }
 
 /// The rules that look at one request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Screen {
     in_force: Arc<InForce>,
     request: Modes,
@@ -102,7 +102,33 @@ pub struct Screen {
     is_unreadable: bool,
 }
 
+/// Two screens are equal if they treat the same request in the same way.
+impl PartialEq for Screen {
+    fn eq(&self, other: &Self) -> bool {
+        let version = |screen: &Self| screen.in_force.document.as_ref().map(|document| document.number);
+        version(self) == version(other)
+            && self.request == other.request
+            && self.answer == other.answer
+            && self.key == other.key
+            && self.team == other.team
+            && self.is_of_agent == other.is_of_agent
+    }
+}
+
 impl Screen {
+    /// Checks that live audio may be sent, and returns the rules for its transcripts.
+    ///
+    /// # Errors
+    /// [`Error::Rule`] if unreadable content is blocked, and [`Error::NotScreened`] if an external filter checks responses.
+    pub fn check_live_audio(self) -> Result<Option<Arc<AnswerRules>>, Error> {
+        if self.in_force.scanner.as_ref().is_some_and(|scanner| asks(scanner, &self.answer)) {
+            return Err(Error::NotScreened);
+        }
+        let screened =
+            self.with_unreadable().look(Wire::Chat, b"{}", &Verdicts::default(), &mut Findings::default())?;
+        Ok(screened.answer.map(Arc::new))
+    }
+
     /// For a request with what nobody here can read.
     pub fn with_unreadable(self) -> Self {
         Self { is_unreadable: true, ..self }

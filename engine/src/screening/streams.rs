@@ -263,6 +263,10 @@ impl AnswerStream {
                 continue;
             }
             let mut event = stream::rest(self.wire, &open.event, lane, &rest);
+            if self.rules.acts() {
+                // The event is a copy of an earlier one, whose token probabilities could reveal a redacted value.
+                event = stream::without_probabilities(self.wire, &event).unwrap_or(event);
+            }
             if let Some((at, _)) = stream::number(self.wire, &event) {
                 // It takes the number of the event at hand, which gets the next one.
                 let last = stream::number(self.wire, &self.last).map_or(0, |(_, number)| number + 1);

@@ -10,7 +10,7 @@ use dialects::{Meta, Reader, Wire, Writer};
 use serde_json::{Value, json};
 
 const WIRES: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini];
-const WHOSE: Whose<'static> = Whose { key: [1; 16], team: None, model: "m" };
+const WHOSE: Whose<'static> = Whose { key: [1; 16], team: None, model: ["m"; 3], other_models: &[] };
 
 pub(super) fn firewall(rules: &[(&str, Mode)]) -> Firewall {
     let rule = |name: &str, mode| {

@@ -43,7 +43,7 @@ fn findings(samples: &[Sample]) -> Vec<Vec<Mark>> {
     let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
     let rules = all().iter().map(|rule| (rule.name.to_owned(), monitor.clone())).collect();
     let scanner = Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap();
-    let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Request);
+    let modes = scanner.modes(Whose::default(), Way::Request);
     let find = |text: &str| {
         let count = |at: usize| text[..at].chars().count();
         let mark = |rule: &str, at: Range<usize>| Mark {

@@ -157,7 +157,7 @@ mod tests {
         let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
         let rules = RuleSet { rules: [("api_key".to_owned(), monitor)].into(), ..RuleSet::default() };
         let scanner = Scanner::new(&rules).unwrap();
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Request);
+        let modes = scanner.modes(Whose::default(), Way::Request);
         for (start, count) in [
             ("AQ.Ab8", 44),
             ("ABSK", 112),
@@ -181,7 +181,7 @@ mod tests {
         let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
         let rules = RuleSet { rules: [("api_key_named".to_owned(), monitor)].into(), ..RuleSet::default() };
         let scanner = Scanner::new(&rules).unwrap();
-        let modes = scanner.modes(Whose { key: [0; 16], team: None, model: "m" }, Way::Request);
+        let modes = scanner.modes(Whose::default(), Way::Request);
         let key = letters(40);
         for (before, is_key) in [
             ("COHERE_API_KEY=", true),

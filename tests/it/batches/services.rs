@@ -22,7 +22,7 @@ const PRICE: [&str; 9] = [
     "class=batch,input=5000,output=5000",
 ];
 
-async fn before(provider: &TestApp, dialect: &'static str) -> TestApp {
+pub(super) async fn before(provider: &TestApp, dialect: &'static str) -> TestApp {
     let (url, key) = (format!("{}/v1", provider.gateway.base_url()), provider.client.key().to_owned());
     let app = app()
         .pool("m", move |pool| pool.concurrent(1).set("base_url", url).set("api_key", key).set("dialect", dialect));
@@ -31,7 +31,7 @@ async fn before(provider: &TestApp, dialect: &'static str) -> TestApp {
     app
 }
 
-async fn provider(script: impl Into<Script>) -> TestApp {
+pub(super) async fn provider(script: impl Into<Script>) -> TestApp {
     app().pool("m", |pool| pool.concurrent(4)).script(script).start().await.unwrap()
 }
 
@@ -39,7 +39,7 @@ fn answer() -> Reply {
     Reply::tokens(5).prompt_tokens(5)
 }
 
-async fn batches_at(provider: &TestApp) -> Vec<Value> {
+pub(super) async fn batches_at(provider: &TestApp) -> Vec<Value> {
     done(provider, &["batch", "list", "--all-keys"]).await.as_array().unwrap().clone()
 }
 

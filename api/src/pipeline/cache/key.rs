@@ -38,6 +38,7 @@ struct KeyFields<'a> {
     endpoint: Option<&'static str>,
     is_stream: bool,
     is_array: bool,
+    omits_routing_fields: bool,
     requested_model: &'a str,
     resolved_model: &'a str,
     model_settings: [u8; 32],
@@ -54,13 +55,16 @@ pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u
         is_array,
         fit,
         upload,
+        policy,
         // The body is hashed as the client sent it, before the firewall changed it.
         body: _,
+        original: _,
         // Requests that read or write a stored conversation bypass the cache.
         conversation: _,
         // The firewall version and `key_with_rules` identify these rules.
         screening: _,
         // These fields decide when and where the request runs, and who pays for it.
+        presented: _,
         session: _,
         priority: _,
         max_wait: _,
@@ -90,6 +94,7 @@ pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u
         endpoint: asked.kind.map(|kind| kind.name),
         is_stream: *stream,
         is_array: *is_array,
+        omits_routing_fields: policy.omits_routing,
         requested_model: model,
         resolved_model: &fit.found.model,
         model_settings: fit.found.pool.fingerprint,

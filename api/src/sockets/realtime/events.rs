@@ -1,5 +1,6 @@
 //! What becomes of each event of a conversation by voice. Most pass as they are.
 
+use super::policy::named_models;
 use super::running::Running;
 use super::settings::OWN_UPDATE;
 use super::{Conversation, End};
@@ -7,6 +8,7 @@ use crate::fit::SPOKEN_OUTPUT_MAX;
 use crate::relay::{HeldCall, Line};
 use crate::request_rules;
 use crate::settlement::Ending;
+use ::firewall::rules::Mode;
 use axum::body::Body;
 use dialects::chat::Usage;
 use dialects::kinds::{Attached, Kind, REALTIME, REALTIME_TRANSCRIPTION, Told, with_encoded, without_encoded};
@@ -14,12 +16,13 @@ use dialects::tokens::Meter;
 use dialects::{Family, Route, Wire};
 use engine::error::Error;
 use engine::request_context::RequestContext;
+use engine::screening::Findings;
 use http::{HeaderValue, Response};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::identity::RouteGroup;
 use tokio_tungstenite::tungstenite::Message;
 
 /// A token of a speaker's voice lasts so long. Source: OpenAI, "Managing costs" of the Realtime API.
@@ -68,11 +71,20 @@ impl Conversation {
         let without_sound = without_encoded(text);
         self.new_tokens += self.settings.heard_ms((text.len() - without_sound.len()) as u64) / HEARD_MS_PER_TOKEN;
         let mut said: Value = serde_json::from_str(text).unwrap_or_default();
+        // The session's own model is replaced with its upstream name below.
+        if let Some(model) = said.pointer_mut("/session/model").filter(|_| head.r#type == "session.update") {
+            *model = Value::Null;
+        }
+        let named = named_models(&said);
+        if let Err(error) = self.check_named_models(&named).await {
+            self.refuse(&error, &said["event_id"]).await;
+            return Ok(());
+        }
         if head.r#type == "response.create" {
             self.ask_for_answer(said);
             return Ok(());
         }
-        let screened = match self.screened(&without_sound).await {
+        let screened = match self.screened(&without_sound, &named).await {
             Ok(screened) => screened,
             Err(error) => {
                 self.refuse(&error, &said["event_id"]).await;
@@ -92,13 +104,14 @@ impl Conversation {
     }
 
     /// An event as the firewall lets it go on, where that is another one.
-    async fn screened(&mut self, event: &str) -> Result<Option<String>, Error> {
-        let (app, route) = (&self.asker.app, Route::of_kind(&REALTIME));
-        let caller = self.asker.caller(RouteGroup::Audio).await?;
+    async fn screened(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
+        let (caller, screen) = self.current_policy(named).await?;
+        let app = &self.asker.app;
+        let route = Route::of_kind(&REALTIME);
         let body = bytes::Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.line.model)));
         let asked = Arc::new(Wire::head(&route, &body)?);
         let mut context = RequestContext::new(self.asker.arrival(), Family::Openai);
-        let of = (&caller, self.line.found.pool.tokenizer);
+        let of = (&caller, self.line.found.pool.tokenizer, screen);
         let (asked, changed, _) = request_rules::screened(app, &route, of, asked, body.clone(), &mut context).await?;
         Ok(asked.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
     }
@@ -168,7 +181,14 @@ impl Conversation {
         let Ok(head) = serde_json::from_str::<Head<'_>>(&text) else { return self.tell_client(text.to_string()).await };
         let item = head.item_id.clone().unwrap_or_default();
         match head.r#type.as_str() {
-            "session.created" | "session.updated" | "error" => return self.of_session(&text).await,
+            "session.created" | "session.updated" | "error" => {
+                self.of_session(&text).await?;
+                // The session may now have another transcription model.
+                return match self.refresh_policy().await {
+                    Err(error) if !self.is_ending => self.end_with(&error).await,
+                    _ => Ok(()),
+                };
+            }
             "input_audio_buffer.speech_started" => self.speech_began_ms = head.audio_start_ms.unwrap_or(0),
             "input_audio_buffer.speech_stopped" => {
                 self.speech_ms = Some(head.audio_end_ms.unwrap_or(0).saturating_sub(self.speech_began_ms));
@@ -177,21 +197,51 @@ impl Conversation {
                 self.tell_client(text.to_string()).await?;
                 return self.committed(item).await;
             }
+            name if name.starts_with("conversation.item.") => return self.of_item(name, &item, &text).await,
+            name if name.starts_with("response.") => return self.of_answer(&head, &text).await,
+            _ => {}
+        }
+        self.tell_client(text.to_string()).await
+    }
+
+    /// Screens an event about a conversation item, and settles the item's transcription if the event ends it.
+    async fn of_item(&mut self, event_type: &str, item: &str, text: &str) -> Result<(), End> {
+        let mut findings = Findings::default();
+        let screened = match self.is_ending {
+            true => Ok(Vec::new()),
+            false => self.transcripts.screen((event_type, item), text, &mut findings),
+        };
+        let counts = &self.asker.app.firewall_counts;
+        if let Some((rule, ..)) = findings.iter().find(|(_, mode, _)| screened.is_err() && *mode == Mode::Enforce) {
+            counts.refused(rule, self.transcripts.team);
+        }
+        match self.transcribing.get_mut(item).and_then(|held| held.call.findings()) {
+            Some(of_call) => of_call.answer.extend(findings),
+            None => counts.note(&findings),
+        }
+        match event_type {
             "conversation.item.input_audio_transcription.completed" => {
-                if let Some(HeldCall { call, .. }) = self.transcribing.remove(&item) {
+                if let Some(HeldCall { call, .. }) = self.transcribing.remove(item) {
                     let usage = call.told(&Told::of(&REALTIME_TRANSCRIPTION, text.as_bytes()));
                     call.end(Ending::Answered { http_status: 200, usage });
                 }
             }
             "conversation.item.input_audio_transcription.failed" => {
-                if let Some(HeldCall { call, .. }) = self.transcribing.remove(&item) {
+                if let Some(HeldCall { call, .. }) = self.transcribing.remove(item) {
                     call.end(Ending::Answered { http_status: 400, usage: Usage::default() });
                 }
             }
-            name if name.starts_with("response.") => return self.of_answer(&head, &text).await,
             _ => {}
         }
-        self.tell_client(text.to_string()).await
+        match screened {
+            Ok(events) => {
+                for event in events {
+                    self.tell_client(event).await?;
+                }
+                Ok(())
+            }
+            Err(blocked) => self.end_with(&blocked).await,
+        }
     }
 
     async fn of_session(&mut self, text: &str) -> Result<(), End> {

@@ -175,7 +175,7 @@ fn build(name: &str, rule: &mut Rule) -> Result<(), AdminError> {
     rules.check().map_err(bad)?;
     let scanner = Scanner::new(&rules).map_err(bad)?;
     if let Finds::Pattern { longest, .. } = &mut rule.finds {
-        let whose = firewall::rules::Whose { key: [0; 16], team: None, model: "" };
+        let whose = firewall::rules::Whose::default();
         *longest = scanner.longest(&scanner.modes(whose, Way::Request));
     }
     Ok(())

@@ -28,7 +28,7 @@ const BODY_MAX: usize = 1 << 20;
 struct As {
     key: [u8; 16],
     team: Option<[u8; 16]>,
-    model: String,
+    model: [String; 3],
 }
 
 pub(in super::super) async fn try_text(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
@@ -73,7 +73,11 @@ async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
             team: Some(admin.identity.owner(ScopeKind::Team, &OwnerRef::parse(name)).await?.scope.id),
             ..As::default()
         }),
-        Some(("model", name)) => Ok(As { model: name.to_owned(), ..As::default() }),
+        Some(("model", name)) => {
+            let found = admin.app.pools.find(name);
+            let names = found.as_ref().map_or([name; 3], |found| [name, &found.model, &found.pool.label]);
+            Ok(As { model: names.map(str::to_owned), ..As::default() })
+        }
         _ => Err(AdminError::invalid("as", "must be key:NAME, team:NAME or model:NAME")),
     }
 }
@@ -81,7 +85,8 @@ async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
 /// Looks with all rules, also with those that are disabled: so people see what one would find before they switch it on.
 fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[Match]>>) -> Result<Value, AdminError> {
     let bad = |bad: BadRule| AdminError::invalid(&bad.rule, bad.problem);
-    let whose = Whose { key: whose.key, team: whose.team, model: &whose.model };
+    let model = whose.model.each_ref().map(String::as_str);
+    let whose = Whose { key: whose.key, team: whose.team, model, other_models: &[] };
     let mut all: BTreeMap<String, Rule> = builtin::names().map(|name| (name.to_owned(), Rule::default())).collect();
     all.extend(rules.rules.clone());
     let modes: BTreeMap<String, Mode> = all.iter().map(|(name, rule)| (name.clone(), rule.mode(whose))).collect();

@@ -1,0 +1,97 @@
+//! Decides which models a caller may use, including models that a request names outside its `model` field.
+
+use crate::relay::Line;
+use engine::app::App;
+use engine::error::Error;
+use engine::routing::{Pool, ResolvedModel};
+use std::sync::Arc;
+use store::identity::Caller;
+
+/// The names by which policy can refer to one model: the requested name, the name after aliases, and the configured name or pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ModelNames([Arc<str>; 3]);
+
+impl ModelNames {
+    pub(crate) fn new(name: Arc<str>, found: &ResolvedModel) -> Self {
+        Self([name, found.model.clone(), found.pool.label.clone()])
+    }
+
+    /// Resolves a name that the gateway may not serve itself.
+    pub(crate) fn resolve(app: &App, name: &str) -> Self {
+        match app.pools.find(name) {
+            Some(found) => Self::new(name.into(), &found),
+            None => Self([name.into(), name.into(), name.into()]),
+        }
+    }
+
+    /// Returns the name that the model was looked up by.
+    pub(crate) fn name(&self) -> Arc<str> {
+        self.0[0].clone()
+    }
+
+    pub(crate) fn as_strs(&self) -> [&str; 3] {
+        self.0.each_ref().map(AsRef::as_ref)
+    }
+
+    fn is_allowed_for(&self, caller: &Caller) -> bool {
+        let [name, resolved, _] = self.as_strs();
+        caller.models.allows(name) || caller.models.allows(resolved)
+    }
+}
+
+/// Finds the pool of a model that the caller may use.
+pub(crate) fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
+    let found = app.pools.find(model).ok_or_else(|| Error::UnknownModel { model: model.to_owned() })?;
+    if !caller.models.allows(model) && !caller.models.allows(&found.model) {
+        return Err(Error::ModelNotAllowed { model: model.to_owned() });
+    }
+    Ok(found)
+}
+
+/// Whether any policy for this caller depends on the model, so that an upstream must not choose a model on its own.
+pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
+    !caller.models.is_empty()
+        || caller.regions().is_some()
+        || caller.pass.is_some()
+        || caller.tenants_of_models().next().is_some()
+        || app.firewall.now().document.as_ref().is_some_and(|document| document.rules.has_model_scopes())
+}
+
+/// Checks a model that the upstream runs alongside the requested model, such as a transcription model or the model of a tool. The
+/// upstream receives `name` unchanged, so it also stands for every configured model that has it as its upstream name. Returns all of them.
+///
+/// # Errors
+/// [`Error::ModelNotAllowed`] if the caller may use none of them.
+pub(crate) fn check_secondary(app: &App, caller: &Caller, name: &str) -> Result<Vec<ModelNames>, Error> {
+    let has_upstream_name =
+        |pool: &Arc<Pool>| pool.targets.iter().any(|target| *target.model_named(&pool.label) == *name);
+    let configured = app.pools.all().into_iter().filter(has_upstream_name);
+    let mut models: Vec<_> = configured.map(|pool| ModelNames::resolve(app, &pool.label)).collect();
+    if models.is_empty() || app.pools.find(name).is_some() {
+        models.push(ModelNames::resolve(app, name));
+    }
+    if caller.models.allows(name) || models.iter().any(|model| model.is_allowed_for(caller)) {
+        Ok(models)
+    } else {
+        Err(Error::ModelNotAllowed { model: name.to_owned() })
+    }
+}
+
+/// Checks that the caller may still send data over an open realtime connection, which cannot move to another target. Returns the
+/// requested model.
+///
+/// # Errors
+/// Those of [`find`], [`Error::OutsideRegions`], and [`Error::Rule`] if the target is no longer configured.
+pub(crate) fn check_line(app: &App, caller: &Caller, line: &Line) -> Result<ResolvedModel, Error> {
+    let requested = find(app, caller, &line.asked)?;
+    let target = app.pools.current_target(&line.found, &line.target).ok_or_else(|| Error::Rule {
+        code: "target_removed",
+        problem: "The target that served this session was removed or changed. Open a new connection.".to_owned(),
+    })?;
+    match caller.regions() {
+        Some(regions) if !target.is_within(regions, &line.found.model) => {
+            Err(Error::OutsideRegions { regions: regions.join(", ") })
+        }
+        _ => Ok(requested),
+    }
+}

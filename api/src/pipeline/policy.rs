@@ -1,0 +1,228 @@
+//! Applies policy to a request for the model that will receive it. Every model that a request moves to gets its body from here, always
+//! derived from the client's original, so a fallback or a larger model cannot receive text that its own rules block.
+
+use super::{ReadRequest, attached};
+use crate::fit::{CostEstimate, estimate_cost};
+use crate::model_policy::{self, ModelNames};
+use crate::outgoing::PreparedRequest;
+use crate::request_rules;
+use bytes::Bytes;
+use dialects::asked::RequestOutline;
+use dialects::kinds::Attached;
+use dialects::model_fields::{tool_models, without_overrides};
+use dialects::tokens::Tokenizer;
+use dialects::{Route, Wire};
+use engine::admission::Session;
+use engine::app::App;
+use engine::error::Error;
+use engine::off_reactor::pass_off_reactor;
+use engine::request_context::RequestContext;
+use engine::routing::ResolvedModel;
+use engine::screening::{AnswerRules, Screen};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::identity::Caller;
+
+/// The most models that the tools of one request may name. Each is compared with every configured model.
+const TOOL_MODELS_MAX: usize = 8;
+
+/// A request before any policy has changed it.
+pub(super) struct OriginalRequest {
+    pub(super) route: Route,
+    pub(super) asked: Arc<RequestOutline>,
+    pub(super) body: Bytes,
+    /// The name that the client requested.
+    pub(super) name: Arc<str>,
+    /// The model that `name` resolves to.
+    pub(super) requested: ResolvedModel,
+    /// The transcription model, if the request transcribes speech in a realtime session.
+    pub(super) transcribers: Vec<ModelNames>,
+}
+
+/// The policy that was applied to a request. Applying an equal policy has the same result.
+#[derive(Clone)]
+pub(super) struct AppliedPolicy {
+    /// The model that the request was prepared for.
+    pub(super) model: ModelNames,
+    screen: Option<Screen>,
+    /// Whether fields that let the upstream choose a model are removed.
+    pub(super) omits_routing: bool,
+}
+
+/// A request in the form that one model may receive.
+pub(super) struct ScreenedRequest {
+    pub(super) asked: Arc<RequestOutline>,
+    pub(super) body: Bytes,
+    pub(super) screening: Option<Arc<AnswerRules>>,
+    pub(super) policy: AppliedPolicy,
+}
+
+impl AppliedPolicy {
+    /// Determines the policy that currently applies when `model` receives the request.
+    ///
+    /// # Errors
+    /// [`Error::ModelNotAllowed`] if a tool names a model that the caller may not use, and [`Error::RulesUnavailable`].
+    pub(super) async fn current(
+        app: &App,
+        caller: &Caller,
+        original: &OriginalRequest,
+        model: ModelNames,
+    ) -> Result<Self, Error> {
+        let OriginalRequest { asked, body, .. } = original;
+        let has_tools = asked.tool_lists(body).next().is_some();
+        let is_restricted = (has_tools || asked.has_extra_model_fields) && model_policy::depends_on_model(app, caller);
+        let of_tools = match has_tools && is_restricted {
+            true => Box::pin(check_tool_models(app, caller, original)).await?,
+            false => Vec::new(),
+        };
+        let requested = ModelNames::new(original.name.clone(), &original.requested);
+        let others = of_tools.iter().chain(&original.transcribers).chain([&requested]);
+        let screen = request_rules::screen_for(app, caller, &model, others)?;
+        Ok(Self { model, screen, omits_routing: is_restricted && asked.has_extra_model_fields })
+    }
+
+    /// Whether both policies produce the same request.
+    pub(super) fn has_same_effect(&self, other: &Self) -> bool {
+        self.screen == other.screen && self.omits_routing == other.omits_routing
+    }
+
+    /// Applies the policy to the client's original request.
+    ///
+    /// # Errors
+    /// [`Error::Rule`] if a firewall rule blocks the request.
+    pub(super) async fn apply(
+        self,
+        app: &App,
+        (caller, tokenizer): (&Arc<Caller>, Tokenizer),
+        original: &OriginalRequest,
+        context: &mut RequestContext,
+    ) -> Result<ScreenedRequest, Error> {
+        let (asked, body) = match original.asked.has_extra_model_fields {
+            true => Box::pin(omit_overrides(app, caller, original, self.omits_routing, context)).await?,
+            false => (original.asked.clone(), original.body.clone()),
+        };
+        let rules = (caller, tokenizer, self.screen.clone());
+        let (asked, body, screening) =
+            request_rules::screened(app, &original.route, rules, asked, body, context).await?;
+        Ok(ScreenedRequest { asked, body, screening, policy: self })
+    }
+}
+
+impl ScreenedRequest {
+    /// Prepares the request for the model `found`, which was looked up by `name`. It is screened again only if the policy differs.
+    async fn move_to(
+        self,
+        app: &App,
+        caller: &Arc<Caller>,
+        original: &OriginalRequest,
+        (name, found): (Arc<str>, &ResolvedModel),
+        context: &mut RequestContext,
+    ) -> Result<Self, Error> {
+        let policy = AppliedPolicy::current(app, caller, original, ModelNames::new(name, found)).await?;
+        if policy.has_same_effect(&self.policy) {
+            return Ok(Self { policy, ..self });
+        }
+        policy.apply(app, (caller, found.pool.tokenizer), original, context).await
+    }
+
+    /// Estimates the request's cost at `found`. If the prompt needs a larger model, that model's policy is applied.
+    ///
+    /// # Errors
+    /// Those of [`estimate_cost`] and [`AppliedPolicy::apply`].
+    pub(super) async fn estimate(
+        mut self,
+        app: &App,
+        (caller, session): (&Arc<Caller>, Option<&Session>),
+        (original, attached): (&OriginalRequest, Attached),
+        (model, mut found): (Arc<str>, ResolvedModel),
+        context: &mut RequestContext,
+    ) -> Result<(Self, CostEstimate), Error> {
+        loop {
+            let pool = found.pool.clone();
+            let body = (&self.body, attached);
+            let fit = estimate_cost(app, (caller, session), &self.asked, body, found, model.clone()).await?;
+            if Arc::ptr_eq(&fit.found.pool, &pool) {
+                return Ok((self, fit));
+            }
+            let before = self.asked.clone();
+            let larger = (fit.found.model.clone(), &fit.found);
+            self = Box::pin(self.move_to(app, caller, original, larger, context)).await?;
+            if Arc::ptr_eq(&before, &self.asked) {
+                return Ok((self, fit));
+            }
+            // Redaction changed the number of tokens.
+            found = fit.found;
+        }
+    }
+}
+
+impl ReadRequest {
+    /// Prepares the request for the model `found`, which is charged as `model` and was looked up by `name`. After an error, the request
+    /// is unchanged.
+    ///
+    /// # Errors
+    /// The model's policy or context length does not allow the request.
+    pub(super) async fn move_to(
+        &mut self,
+        app: &App,
+        name: Arc<str>,
+        (model, found): (Arc<str>, ResolvedModel),
+        context: &mut RequestContext,
+    ) -> Result<(), Error> {
+        let current = ScreenedRequest {
+            asked: self.asked.clone(),
+            body: self.body.clone(),
+            screening: self.screening.clone(),
+            policy: self.policy.clone(),
+        };
+        let screened = current.move_to(app, &self.caller, &self.original, (name, &found), context).await?;
+        let payer = (&self.caller, self.session.as_deref());
+        let request = (&self.original, attached(self.upload.as_deref(), self.line.as_deref()));
+        let (screened, fit) = screened.estimate(app, payer, request, (model, found), context).await?;
+        if !Arc::ptr_eq(&screened.asked, &self.asked) {
+            self.ahead = PreparedRequest::default();
+        }
+        context.pool = Some(fit.found.pool.label.clone());
+        ScreenedRequest { asked: self.asked, body: self.body, screening: self.screening, policy: self.policy } =
+            screened;
+        self.fit = fit;
+        Ok(())
+    }
+}
+
+/// Checks the models that the request's tools name, and returns them.
+async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalRequest) -> Result<Vec<ModelNames>, Error> {
+    let asked = original.asked.clone();
+    let named = move |body: &[u8]| asked.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
+    let names = pass_off_reactor(&original.body, named).await?;
+    if names.len() > TOOL_MODELS_MAX {
+        let message = format!("The tools name {} models, but at most {TOOL_MODELS_MAX} are allowed.", names.len());
+        return Err(Error::invalid("tools", message));
+    }
+    let mut models = Vec::new();
+    for name in &names {
+        models.extend(model_policy::check_secondary(app, caller, name)?);
+    }
+    Ok(models)
+}
+
+/// Removes the fields that could override `model` at the upstream, and reports them to the client.
+async fn omit_overrides(
+    app: &App,
+    caller: &Caller,
+    original: &OriginalRequest,
+    omit_routing: bool,
+    context: &mut RequestContext,
+) -> Result<(Arc<RequestOutline>, Bytes), Error> {
+    let stripped = pass_off_reactor(&original.body, move |body| without_overrides(body, omit_routing)).await?;
+    let Some((body, omitted)) = stripped else { return Ok((original.asked.clone(), original.body.clone())) };
+    for name in omitted {
+        if !context.without_counterpart.iter().any(|known| known == name) {
+            context.without_counterpart.push(name.to_owned());
+        }
+    }
+    let body = app.bodies.memory.own(caller.key_id, body.into())?;
+    let route = original.route.clone();
+    let asked = pass_off_reactor(&body, move |body| Wire::head(&route, body)).await??;
+    Ok((Arc::new(asked), body))
+}

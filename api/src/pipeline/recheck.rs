@@ -1,0 +1,139 @@
+//! Checks policy again when a request that has waited is about to be sent. In the meantime, its key may have been revoked, or its team's
+//! models, regions, limits or firewall rules may have changed.
+
+use super::ReadRequest;
+use super::policy::AppliedPolicy;
+use crate::{credential, model_policy};
+use engine::app::App;
+use engine::attempts::ChosenTarget;
+use engine::error::Error;
+use engine::request_context::RequestContext;
+use engine::routing::ResolvedModel;
+use http::{HeaderMap, Uri};
+use std::sync::Arc;
+use store::identity::{Caller, RouteGroup};
+
+/// The time for which a request that was not queued is covered by the checks at its arrival.
+const FRESH_US: u64 = 100_000;
+
+/// The parts of a request that identify its caller.
+pub(super) struct Presented {
+    pub(super) headers: HeaderMap,
+    pub(super) uri: Uri,
+    /// The end user that the request names, whose name was removed from the headers and the body.
+    pub(super) end_user: Option<String>,
+}
+
+/// The next step for a request that is still allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rechecked {
+    Send,
+    /// The body or the limits changed. The request keeps its target and its turn, and exchanges its admission.
+    Renew,
+    /// The target may no longer serve the request.
+    Reroute,
+}
+
+/// Whether the request has to be checked again. A marketplace buyer's pass is valid for its whole request, and a line for a provider's
+/// batch service is checked when it is submitted.
+pub(super) fn is_due(read: &ReadRequest, context: &RequestContext) -> bool {
+    let has_waited = context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > FRESH_US;
+    has_waited && read.caller.pass.is_none() && !read.is_for_service()
+}
+
+/// Brings the request up to date with its caller's current rights.
+///
+/// # Errors
+/// The error that the same request would get if it arrived now.
+pub(super) async fn recheck(
+    app: &App,
+    read: &mut ReadRequest,
+    chosen: &ChosenTarget,
+    context: &mut RequestContext,
+) -> Result<Rechecked, Error> {
+    let caller = current_caller(app, read, context).await?;
+    context.caller = Some(caller.clone());
+    let earlier = std::mem::replace(&mut read.caller, caller.clone());
+    let requested = match &read.line {
+        Some(line) => model_policy::check_line(app, &caller, line)?,
+        None => model_policy::find(app, &caller, &read.original.name)?,
+    };
+    if !read.original.transcribers.is_empty() {
+        model_policy::check_secondary(app, &caller, &read.asked.head.model)?;
+    }
+    if read.line.is_some() || is_on_route(read, &requested) && is_target_allowed(app, read, chosen, &earlier) {
+        let policy = AppliedPolicy::current(app, &caller, &read.original, read.policy.model.clone()).await?;
+        let fit = &read.fit;
+        let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
+            && caller.tenants_for(&[&fit.model, &fit.found.model, &fit.found.pool.label]) == fit.tenants;
+        if has_same_payer && policy.has_same_effect(&read.policy) {
+            return Ok(Rechecked::Send);
+        }
+        // The cost of a cached response or of a supplier's is not estimated from the model alone.
+        if !read.is_cached() && chosen.target.supplier.is_none() {
+            let pool = fit.found.pool.clone();
+            let same_model = (fit.model.clone(), fit.found.clone());
+            bypass_cache(read, context);
+            read.move_to(app, policy.model.name(), same_model, context).await?;
+            if read.line.is_some() || Arc::ptr_eq(&pool, &read.fit.found.pool) {
+                return Ok(Rechecked::Renew);
+            }
+        }
+    }
+    bypass_cache(read, context);
+    read.attempts.restart(&requested.pool);
+    read.original.requested = requested.clone();
+    let name = read.original.name.clone();
+    read.move_to(app, name.clone(), (name, requested), context).await?;
+    Ok(Rechecked::Reroute)
+}
+
+/// Identifies the caller again. While the key stores are down, the last known caller remains valid.
+async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext) -> Result<Arc<Caller>, Error> {
+    let Presented { headers, uri, end_user } = &read.presented;
+    let group = RouteGroup::of(&read.original.route);
+    let found = match &read.batch {
+        Some(line) => line.caller().await,
+        None => credential::caller(&app.identity, headers, uri, group, context.arrival.client).await,
+    };
+    match (found, end_user) {
+        // `fail_open` gives a key that cannot be checked another ID.
+        (Ok(caller), _) if caller.key_id != read.caller.key_id => Ok(read.caller.clone()),
+        (Ok(caller), Some(name)) => Ok(app.identity.as_person(&caller, name).await?),
+        (Err(Error::KeysUnavailable), _) => Ok(read.caller.clone()),
+        (found, _) => found,
+    }
+}
+
+/// Whether the requested name still leads to the model that the request is about to use.
+fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
+    let earlier = &read.original.requested;
+    let is_at_primary = read.fit.found.pool.label == earlier.pool.label;
+    let has_same_alternatives =
+        requested.pool.fallback == earlier.pool.fallback && requested.pool.larger_model == earlier.pool.larger_model;
+    requested.model == earlier.model
+        && requested.pool.label == earlier.pool.label
+        && (is_at_primary || has_same_alternatives)
+}
+
+/// Whether the chosen target is still configured, and may serve the caller.
+fn is_target_allowed(app: &App, read: &ReadRequest, chosen: &ChosenTarget, earlier: &Caller) -> bool {
+    let ReadRequest { caller, fit, .. } = read;
+    if read.is_cached() {
+        return caller.regions() == earlier.regions();
+    }
+    if chosen.target.supplier.is_some() {
+        return caller.regions() == earlier.regions()
+            && app.marketplace.bars(caller).is_none()
+            && app.pools.find(&fit.found.model).is_some_and(|found| found.pool.buys);
+    }
+    let current = app.pools.current_target(&fit.found, &chosen.target);
+    current.is_some_and(|target| caller.regions().is_none_or(|regions| target.is_within(regions, &fit.found.model)))
+}
+
+/// Keeps the request out of the response cache, whose key was computed under the earlier policy.
+fn bypass_cache(read: &mut ReadRequest, context: &mut RequestContext) {
+    if read.cache.take().is_some() {
+        context.cache = Some("bypass");
+    }
+}

@@ -1,0 +1,91 @@
+//! Applies policy to an open realtime session. Audio reaches the provider outside any request, so the session is checked every second,
+//! and before a client event names another model.
+
+use super::Conversation;
+use crate::model_policy::{self, ModelNames};
+use crate::request_rules;
+use dialects::model_fields::is_model_key;
+use engine::error::Error;
+use engine::screening::Screen;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::identity::{Caller, RouteGroup};
+
+/// Fields whose contents the client defines, so that a `model` inside them selects no model.
+const FREE_FORM: [&str; 4] = ["tools", "metadata", "tracing", "variables"];
+
+/// The most models that one event may name.
+const NAMED_MAX: usize = 4;
+
+impl Conversation {
+    /// Checks that the session's caller may use its model, its target, its transcription model and the models in `named`. Returns the
+    /// caller, and the firewall rules of all these models.
+    pub(super) async fn current_policy(
+        &mut self,
+        named: &BTreeSet<&str>,
+    ) -> Result<(Arc<Caller>, Option<Screen>), Error> {
+        if named.len() > NAMED_MAX {
+            let message = format!("The event names {} models, but at most {NAMED_MAX} are allowed.", named.len());
+            return Err(Error::invalid("model", message));
+        }
+        let caller = self.asker.caller(RouteGroup::Audio).await?;
+        let Self { asker, line, settings, .. } = &*self;
+        let app = &asker.app;
+        let requested = model_policy::check_line(app, &caller, line)?;
+        let mut others = vec![ModelNames::new(line.asked.clone(), &requested)];
+        if model_policy::depends_on_model(app, &caller) {
+            for name in named.iter().copied().chain(settings.transcribed_by()) {
+                others.extend(model_policy::check_secondary(app, &caller, name)?);
+            }
+        }
+        let model = ModelNames::new(line.model.clone(), &line.found);
+        let screen = request_rules::screen_for(app, &caller, &model, &others)?;
+        Ok((caller, screen))
+    }
+
+    /// Checks that the session may continue, and updates the rules for its transcripts. A temporary error keeps the earlier rules.
+    ///
+    /// # Errors
+    /// The reason why the session has to end.
+    pub(super) async fn refresh_policy(&mut self) -> Result<(), Error> {
+        match self.current_policy(&BTreeSet::new()).await {
+            Ok((caller, screen)) => {
+                self.transcripts.team = caller.team;
+                self.transcripts.rules = screen.map(Screen::check_live_audio).transpose()?.flatten();
+            }
+            Err(error) if error.retry_after().is_some() || error == Error::RulesUnavailable => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Checks the models that a client event names, such as a transcription model.
+    ///
+    /// # Errors
+    /// The caller may not use one of the models, or the firewall does not let audio reach it.
+    pub(super) async fn check_named_models(&mut self, named: &BTreeSet<&str>) -> Result<(), Error> {
+        if named.is_empty() {
+            return Ok(());
+        }
+        let (_, screen) = self.current_policy(named).await?;
+        screen.map(Screen::check_live_audio).transpose().map(drop)
+    }
+}
+
+/// Returns the models that a client event names.
+pub(super) fn named_models(event: &Value) -> BTreeSet<&str> {
+    let mut named = BTreeSet::new();
+    collect_models(event, &mut named);
+    named
+}
+
+fn collect_models<'a>(value: &'a Value, named: &mut BTreeSet<&'a str>) {
+    for (key, value) in value.as_object().into_iter().flatten() {
+        match value.as_str() {
+            Some(name) if is_model_key(key) => _ = named.insert(name),
+            _ if FREE_FORM.contains(&key.as_str()) => {}
+            _ => collect_models(value, named),
+        }
+    }
+}

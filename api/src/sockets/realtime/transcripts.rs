@@ -1,0 +1,68 @@
+//! Applies the firewall to the conversation events of a realtime session: transcripts of the speaker, and items that repeat a
+//! transcript or a model's output.
+
+use super::super::Events;
+use dialects::Wire;
+use dialects::kinds::{with_encoded, without_encoded};
+use engine::error::Error;
+use engine::screening::{AnswerRules, AnswerStream, Findings};
+use serde_json::Value;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+const TRANSCRIPTION: &str = "conversation.item.input_audio_transcription.";
+
+/// The firewall's state for the transcripts of one session.
+#[derive(Default)]
+pub(super) struct Transcripts {
+    /// The response rules of the session's models.
+    pub(super) rules: Option<Arc<AnswerRules>>,
+    /// The team that blocked transcripts are counted for.
+    pub(super) team: Option<[u8; 16]>,
+    /// Unfinished transcripts by item ID. A match can span several deltas.
+    open: HashMap<String, AnswerStream>,
+}
+
+impl Transcripts {
+    pub(super) fn new(rules: Option<Arc<AnswerRules>>) -> Self {
+        Self { rules, ..Self::default() }
+    }
+
+    /// Returns the events that the client receives for a `conversation.item.*` event. New matches are added to `findings` when a
+    /// transcript ends.
+    ///
+    /// # Errors
+    /// [`Error::Rule`] names the rule that blocks the event.
+    pub(super) fn screen(
+        &mut self,
+        (event_type, item): (&str, &str),
+        event: &str,
+        findings: &mut Findings,
+    ) -> Result<Vec<String>, Error> {
+        let stage = event_type.strip_prefix(TRANSCRIPTION);
+        let open = stage.and_then(|_| self.open.remove(item));
+        let new = || Some(AnswerStream::new(self.rules.clone()?, Wire::Responses, false));
+        let Some(mut stream) = open.or_else(new) else { return Ok(vec![event.to_owned()]) };
+        let text = without_encoded(event);
+        if stage.is_none() && is_client_text(&text) {
+            return Ok(vec![event.to_owned()]);
+        }
+        let passed = stream.pass(format!("data: {}\n\n", text.replace(['\r', '\n'], " ")).into());
+        match stage {
+            Some("delta" | "segment") if passed.is_ok() => _ = self.open.insert(item.to_owned(), stream),
+            // The matches in a repeated item were counted when its text first arrived.
+            None if passed.is_ok() => {}
+            _ => findings.extend(stream.findings),
+        }
+        Ok(Events::new().of(passed?).iter().map(|screened| with_encoded(screened, event)).collect())
+    }
+}
+
+/// Whether an event only echoes text from the client, which the request rules have already checked.
+fn is_client_text(event: &str) -> bool {
+    let event: Value = serde_json::from_str(event).unwrap_or_default();
+    let item = &event["item"];
+    let is_from_client =
+        matches!(item["role"].as_str(), Some("user" | "system")) || item["type"] == "function_call_output";
+    is_from_client && item["content"].as_array().into_iter().flatten().all(|part| !part["transcript"].is_string())
+}

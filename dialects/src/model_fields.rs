@@ -1,0 +1,114 @@
+//! Finds the request fields besides `model` that can make an upstream use another model.
+//!
+//! Sources, 2026-12: OpenRouter, "Model Fallbacks" and "Presets"; Anthropic, "Server-side fallback" and "Advisor tool"; OpenAI, "Image
+//! generation"; LiteLLM, "Fallbacks"; Go, `encoding/json`, which matches field names without regard to case.
+
+use crate::build::object_text;
+use crate::fields::Members;
+use crate::json;
+use memchr::memmem;
+use simdutf8::basic::from_utf8;
+use std::collections::BTreeSet;
+
+/// Top-level fields that ask the upstream to choose among models.
+const ROUTING: [&str; 7] = [
+    "models",
+    "route",
+    "preset",
+    "fallbacks",
+    "context_window_fallbacks",
+    "context_window_fallback_dict",
+    "content_policy_fallbacks",
+];
+
+/// A top-level field that can override `model`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ModelField {
+    /// `model` in another letter case.
+    CaseVariant,
+    /// One of [`ROUTING`], in any letter case.
+    Routing,
+}
+
+impl ModelField {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        if name != "model" && is_model_key(name) {
+            return Some(Self::CaseVariant);
+        }
+        ROUTING.iter().any(|known| equals_folded(name, known)).then_some(Self::Routing)
+    }
+}
+
+/// Whether some upstream reads a field of this name as `model`.
+pub fn is_model_key(name: &str) -> bool {
+    name.eq_ignore_ascii_case("model")
+}
+
+/// Compares with Unicode case folding, in which the long s and the Kelvin sign equal ASCII letters.
+fn equals_folded(name: &str, lowercase: &str) -> bool {
+    let fold = |letter: char| match letter {
+        '\u{17f}' => 's',
+        '\u{212a}' => 'k',
+        other => other.to_ascii_lowercase(),
+    };
+    name.chars().map(fold).eq(lowercase.chars())
+}
+
+/// Removes case variants of `model`, and the routing fields if `omit_routing` is set. Returns the new body and the names of
+/// the removed fields in one spelling, or `None` if there are none.
+pub fn without_overrides(body: &[u8], omit_routing: bool) -> Option<(String, BTreeSet<&'static str>)> {
+    let Members(members) = Members::of_body(body).or_else(|| serde_json::from_slice(body).ok())?;
+    let mut omitted = BTreeSet::new();
+    let written = object_text(|o| {
+        for (name, raw) in &members {
+            match ModelField::from_name(name) {
+                Some(ModelField::CaseVariant) => _ = omitted.insert("Model"),
+                Some(ModelField::Routing) if omit_routing => {
+                    omitted.extend(ROUTING.into_iter().find(|known| equals_folded(name, known)));
+                }
+                _ => _ = o.raw(name, raw),
+            }
+        }
+    });
+    (!omitted.is_empty()).then_some((written, omitted))
+}
+
+/// Returns the models that provider-run tools name in a `tools` list, such as Anthropic's advisor and OpenAI's image generation.
+pub fn tool_models(tools: &[u8]) -> Vec<String> {
+    // Few lists contain the key, and parsing costs more than searching. An escape could hide it.
+    if [&b"\"model\""[..], b"\\u00"].iter().all(|needle| memmem::find(tools, needle).is_none()) {
+        return Vec::new();
+    }
+    let tools = json::first_elements(from_utf8(tools).unwrap_or_default());
+    let members = tools.filter_map(Members::of).flat_map(|Members(members)| members);
+    members.filter(|(name, _)| name == "model").filter_map(|(_, raw)| json::string(raw)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Route, Wire, kinds};
+
+    #[test]
+    fn overrides_are_found_in_every_api_format_and_spelling() {
+        let rest = r#""model":"m","messages":[{}],"input":"x","contents":[{}],"prompt":"x","max_tokens":9"#;
+        let wires = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini, Wire::Embeddings];
+        for route in wires.map(Route::of).into_iter().chain([Route::of_kind(kinds::KINDS[0])]) {
+            let has_extra = |body: &str| Wire::head(&route, body.as_bytes()).unwrap().has_extra_model_fields;
+            assert!(!has_extra(&format!("{{{rest}}}")));
+            for name in ["models", "Model", "MODELS", r"\u004dodel", "model\u{17f}", "Fallbacks"] {
+                let body = format!(r#"{{"{name}":"other",{rest},"{name}":"other"}}"#);
+                assert!(has_extra(&body), "{body}");
+                assert_eq!(without_overrides(body.as_bytes(), true).unwrap().0, format!("{{{rest}}}"));
+            }
+        }
+        assert_eq!(without_overrides(br#"{"model":"m","models":["other"]}"#, false), None);
+    }
+
+    #[test]
+    fn a_tool_names_a_model_only_in_its_own_model_field() {
+        let tools =
+            br#"[ {"name":"f","input_schema":{"model":"no"}} , {"type":"advisor","model":"a","mod\u0065l":"b"} ]"#;
+        assert_eq!(tool_models(tools), ["a", "b"]);
+    }
+}
