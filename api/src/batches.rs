@@ -28,7 +28,7 @@ pub fn caller<'a>(
 ) -> BoxFuture<'a, Result<Arc<Caller>, Error>> {
     Box::pin(async move {
         let caller = credential::of_key(&app.identity, &head.headers, &head.uri, client).await?;
-        credential::payer(&app.identity, caller, &head.headers).await
+        credential::check_address(credential::payer(&app.identity, caller, &head.headers).await?, client)
     })
 }
 

@@ -13,7 +13,7 @@ pub(crate) const IN_BODY: &str = "user";
 /// Finds the caller, in memory first, and sees that the key may use these routes. Headers may name the person or the team that pays.
 ///
 /// # Errors
-/// [`Error::NoKey`], [`Error::BadKey`], [`Error::RouteNotAllowed`] or [`Error::KeysUnavailable`].
+/// [`Error::NoKey`], [`Error::BadKey`], [`Error::RouteNotAllowed`], [`Error::AddressNotAllowed`] or [`Error::KeysUnavailable`].
 pub(crate) async fn caller(
     identity: &Identity,
     headers: &HeaderMap,
@@ -25,7 +25,17 @@ pub(crate) async fn caller(
     if !caller.scopes.allows(group) {
         return Err(Error::RouteNotAllowed { group: group.as_str() });
     }
-    payer(identity, caller, headers).await
+    // The team that pays can have an allow-list too.
+    check_address(payer(identity, caller, headers).await?, client)
+}
+
+/// Rejects a caller whose IP allow-lists exclude the client.
+pub(crate) fn check_address(caller: Arc<Caller>, client: Option<IpAddr>) -> Result<Arc<Caller>, Error> {
+    if caller.allows_address(client) {
+        return Ok(caller);
+    }
+    let address = client.map_or_else(|| "an unknown address".to_owned(), |client| client.to_string());
+    Err(Error::AddressNotAllowed { address })
 }
 
 /// The caller that the key alone makes.
@@ -41,7 +51,7 @@ pub(crate) async fn of_key(
         None => identity.lookup(presented).await,
     };
     match lookup {
-        Ok(caller) => Ok(caller),
+        Ok(caller) => check_address(caller, client),
         Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),
         Err(LookupError::Token(why)) => Err(Error::BadToken { why }),
         Err(LookupError::StoresDown) => identity.unchecked(presented, client).ok_or(Error::KeysUnavailable),

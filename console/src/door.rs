@@ -8,10 +8,13 @@ use axum::Extension;
 use axum::extract::{Form, Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use base::clock::wall_us;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{COOKIE, HOST, ORIGIN, SET_COOKIE};
 use http::{HeaderMap, Method, StatusCode, Uri};
 use maud::html;
 use std::net::SocketAddr;
+use store::identity::{ConsoleSession, KeyHash};
 use store::seal::Sealer;
 
 const NAME: &str = "tokligence_console";
@@ -22,49 +25,68 @@ const SIGNED_IN_S: u64 = 12 * 3_600;
 /// A link that signs in is good for so long.
 const LINK_S: u64 = 3_600;
 
-/// Who is let in: holders of an admin's key, whose cookies are sealed by the configured one.
+/// Seals and opens session cookies and sign-in links. Each has its own key, so neither can be used as the other.
 #[derive(Debug)]
-pub struct Door(Sealer);
+pub struct Door {
+    cookies: Sealer,
+    links: Sealer,
+}
 
 /// An address that opens the console, signed in with this key.
 pub fn link(address: SocketAddr, admin_key: &str) -> String {
-    format!("http://{address}/console/enter/{}", Door::new(admin_key).ticket(admin_key, None, LINK_S))
+    let ticket = Door::new(admin_key).links.seal(&ticket_text(admin_key, None, LINK_S));
+    format!("http://{address}/console/enter/{ticket}")
+}
+
+/// Returns a ticket's content: its expiry, a key, the role that selects the pages to offer, and a value that makes the session unique.
+fn ticket_text(bearer: &str, role: Option<&str>, seconds: u64) -> String {
+    let until_s = wall_us() / 1_000_000 + seconds;
+    format!("{until_s} {bearer} {} {}", role.unwrap_or_default(), random())
+}
+
+/// Returns 32 random bytes in a form that fits into a URL.
+pub(crate) fn random() -> String {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).expect("the system gives randomness, as it did at the start");
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+fn open(sealer: &Sealer, ticket: &str) -> Option<Opened> {
+    let text = sealer.open(ticket)?;
+    let mut parts = text.split(' ');
+    let expires_at = parts.next()?.parse::<u64>().ok()?.saturating_mul(1_000_000);
+    let bearer = parts.next()?.to_owned();
+    let role = parts.next().filter(|role| !role.is_empty()).map(str::to_owned);
+    // The content identifies the session. The sealed form does not, because hexadecimal digits have two cases.
+    let session = ConsoleSession { hash: KeyHash::of(&format!("console session {text}")), expires_at };
+    (expires_at > wall_us()).then_some(Opened { bearer, role, session })
 }
 
 impl Door {
     /// The same on every node with this admin key.
     pub fn new(admin_key: &str) -> Self {
-        Self(Sealer::of("console", admin_key))
+        Self { cookies: Sealer::of("console", admin_key), links: Sealer::of("console link", admin_key) }
     }
 
-    /// Holds a key and its role, by which pages are offered. What they show, the admin routes decide.
     fn ticket(&self, bearer: &str, role: Option<&str>, seconds: u64) -> String {
-        self.0.seal(&format!("{} {bearer} {}", wall_us() / 1_000_000 + seconds, role.unwrap_or_default()))
-    }
-
-    fn open(&self, ticket: &str) -> Option<Opened> {
-        let opened = self.0.open(ticket)?;
-        let mut parts = opened.split(' ');
-        let (until_s, bearer, role) = (parts.next()?, parts.next()?, parts.next());
-        let role = role.filter(|role| !role.is_empty()).map(str::to_owned);
-        (until_s.parse::<u64>().ok()? > wall_us() / 1_000_000).then(|| Opened { bearer: bearer.to_owned(), role })
+        self.cookies.seal(&ticket_text(bearer, role, seconds))
     }
 
     /// Seals what a browser keeps for a while.
     pub(crate) fn seal(&self, text: &str) -> String {
-        self.0.seal(text)
+        self.cookies.seal(text)
     }
 
     /// Opens that again.
     pub(crate) fn unseal(&self, sealed: &str) -> Option<String> {
-        self.0.open(sealed)
+        self.cookies.open(sealed)
     }
 
     /// Whoever sends these headers.
     pub(crate) fn opened(&self, headers: &HeaderMap) -> Option<Opened> {
         let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
         let mut ours = cookies.flat_map(|all| all.split(';')).filter_map(|one| one.trim().split_once('='));
-        ours.find_map(|(name, ticket)| (name == NAME).then(|| self.open(ticket)).flatten())
+        ours.find_map(|(name, ticket)| (name == NAME).then(|| open(&self.cookies, ticket)).flatten())
     }
 
     /// Sets the cookie, and goes on to a page of the console.
@@ -77,11 +99,12 @@ impl Door {
 }
 
 /// Who a cookie or a link lets in.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Opened {
     pub(crate) bearer: String,
     /// None with the configured admin key.
     pub(crate) role: Option<String>,
+    pub(crate) session: ConsoleSession,
 }
 
 /// Browsers name the scheme that they see, whatever stands between them and this node.
@@ -92,7 +115,7 @@ fn is_https(headers: &HeaderMap) -> bool {
 /// A page of the console, and no other address, whatever a form or a link says.
 pub(crate) fn own_page(to: &str) -> &str {
     let is_own = to == "/console" || to.starts_with("/console/") || to.starts_with("/console?");
-    if is_own && !to.contains(['\\', '\r', '\n']) { to } else { "/console" }
+    if is_own && !to.contains(|c: char| c == '\\' || c.is_control()) { to } else { "/console" }
 }
 
 /// Whether a change comes from a page of this site.
@@ -177,15 +200,23 @@ pub(crate) async fn sign_in(
     }
 }
 
-pub(crate) async fn sign_out() -> Response {
+/// Revokes the session on all nodes. If that fails, the cookie stays, so that the user can retry.
+pub(crate) async fn sign_out(State(console): State<Console>, request: Request) -> Response {
+    if let Some((admin, _)) = console.admin(&request)
+        && let Err(Refused { status, message }) = admin.call(Method::DELETE, "/sign-in", None).await
+    {
+        return Refused { status, message: format!("You are still signed in: {message}") }.into_response();
+    }
     let cookie = format!("{NAME}=; Path=/console; HttpOnly; SameSite=Lax; Max-Age=0");
     ([(SET_COOKIE, cookie)], Redirect::to("/console")).into_response()
 }
 
 /// A link that `gatewayd dev` printed.
 pub(crate) async fn enter(State(console): State<Console>, headers: HeaderMap, Path(ticket): Path<String>) -> Response {
-    match console.door.open(&ticket) {
-        Some(Opened { bearer, role }) => console.door.let_in(&bearer, role.as_deref(), is_https(&headers), "/console"),
+    match open(&console.door.links, &ticket) {
+        Some(Opened { bearer, role, .. }) => {
+            console.door.let_in(&bearer, role.as_deref(), is_https(&headers), "/console")
+        }
         None => asked(&console, "/console", Some("This link has ended."), StatusCode::UNAUTHORIZED).await,
     }
 }
@@ -202,14 +233,32 @@ mod tests {
     fn a_cookie_opens_for_its_time_and_by_its_admin_key() {
         let door = Door::new("secret");
         let cookie = |ticket: String| headers(&[("cookie", &format!("a=b; {NAME}={ticket}"))]);
-        let opened = |role: Option<&str>| Some(Opened { bearer: "adm_1".into(), role: role.map(str::to_owned) });
-        assert_eq!(door.opened(&cookie(door.ticket("adm_1", None, 60))), opened(None));
-        assert_eq!(door.opened(&cookie(door.ticket("adm_1", Some("auditor"), 60))), opened(Some("auditor")));
-        assert_eq!(door.opened(&cookie(door.ticket("adm_1", None, 0))), None);
-        assert_eq!(door.opened(&cookie(Door::new("other").ticket("adm_1", None, 60))), None);
-        assert_eq!(door.opened(&headers(&[])), None);
-        let of_before = door.seal(&format!("{} adm_1", wall_us() / 1_000_000 + 60));
-        assert_eq!(door.opened(&cookie(of_before)), opened(None), "a cookie of the version before");
+        let opened = |ticket: String| door.opened(&cookie(ticket)).map(|opened| (opened.bearer, opened.role));
+        assert_eq!(opened(door.ticket("adm_1", None, 60)), Some(("adm_1".into(), None)));
+        assert_eq!(opened(door.ticket("adm_1", Some("auditor"), 60)), Some(("adm_1".into(), Some("auditor".into()))));
+        assert_eq!(opened(door.ticket("adm_1", None, 0)), None);
+        assert_eq!(opened(Door::new("other").ticket("adm_1", None, 60)), None);
+        assert!(door.opened(&headers(&[])).is_none());
+        let from_earlier_release = door.seal(&format!("{} adm_1", wall_us() / 1_000_000 + 60));
+        assert_eq!(opened(from_earlier_release), Some(("adm_1".into(), None)));
+    }
+
+    #[test]
+    fn a_link_is_not_a_cookie_and_a_cookie_is_not_a_link() {
+        let door = Door::new("secret");
+        let link = link(([127, 0, 0, 1], 1).into(), "secret");
+        let link = link.rsplit('/').next().unwrap();
+        assert!(open(&door.links, link).is_some() && open(&door.cookies, link).is_none());
+        assert!(open(&door.links, &door.ticket("secret", None, 60)).is_none());
+    }
+
+    #[test]
+    fn each_session_has_one_identity() {
+        let door = Door::new("secret");
+        let session = |ticket: &str| open(&door.cookies, ticket).unwrap().session.hash;
+        let ticket = door.ticket("adm_1", None, 60);
+        assert_eq!(session(&ticket), session(&ticket.to_uppercase()));
+        assert_ne!(session(&ticket), session(&door.ticket("adm_1", None, 60)));
     }
 
     #[test]

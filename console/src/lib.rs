@@ -184,7 +184,8 @@ impl Console {
     /// The admin routes as whoever is signed in, and that one's role.
     fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
         let opened = self.door.opened(request.headers())?;
-        let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
+        let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
+        caller.0.insert(opened.session);
         Some((Admin::new(self.routes.clone(), self.known.clone(), opened.bearer, caller), opened.role))
     }
 }

@@ -4,7 +4,7 @@
 //! Source: OpenID Connect Core 1.0, 3.1; RFC 7636 (PKCE). What belongs to one sign-in stands sealed in a cookie, so that any node can end it.
 
 use crate::admin::part;
-use crate::door::{self, own_page};
+use crate::door::{self, own_page, random};
 use crate::{Caller, Console};
 use axum::extract::{Extension, Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -32,12 +32,6 @@ struct Begun {
     redirect_uri: String,
     to: String,
     until_s: u64,
-}
-
-fn random() -> String {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).expect("the system gives randomness, as it did at the start");
-    URL_SAFE_NO_PAD.encode(bytes)
 }
 
 /// Sends the browser to the issuer.

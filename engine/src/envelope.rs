@@ -161,6 +161,7 @@ fn shape(error: &Error) -> Shape {
         Error::ModelNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("model_not_allowed")),
         Error::OutsideRegions { .. } => (StatusCode::FORBIDDEN, invalid, Some("region_not_allowed")),
         Error::RouteNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("route_not_allowed")),
+        Error::AddressNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("ip_not_allowed")),
         Error::UnknownModel { .. } => (StatusCode::NOT_FOUND, invalid, Some("model_not_found")),
         Error::NoPrice { .. } => (StatusCode::BAD_REQUEST, invalid, Some("model_without_price")),
         Error::NoSuchKind { .. } => (StatusCode::BAD_REQUEST, invalid, Some("kind_not_supported")),

@@ -69,6 +69,14 @@ pub enum Error {
         /// The group of routes.
         group: &'static str,
     },
+    /// The client's address is not on the key's IP allow-lists.
+    #[error(
+        "This API key cannot be used from {address}. Connect from an allowed network, or ask an admin to change `allowed_ips`."
+    )]
+    AddressNotAllowed {
+        /// The client's address, behind trusted proxies.
+        address: String,
+    },
     /// No pool serves this model.
     #[error("the model `{}` does not exist", short(model))]
     UnknownModel {

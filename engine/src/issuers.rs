@@ -5,6 +5,7 @@ mod claims;
 mod documents;
 mod sign_in;
 mod token;
+mod vendors;
 
 pub use sign_in::{Begun, NotSignedIn, SignedIn};
 
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use store::config;
-use store::identity::{LookupError, Vouched};
+use store::identity::{KeyExpiry, LookupError, Vouched};
 
 /// Clocks of an issuer and of this node may differ by so much.
 const CLOCKS_APART_S: u64 = 90;
@@ -60,12 +61,36 @@ impl Issuers {
         let mut last = LookupError::Token("no issuer that this gateway knows has signed it");
         for issuer in self.0.iter().filter(|issuer| !issuer.config.audiences.is_empty()) {
             match issuer.documents.keys_of(&read).await {
-                Ok(keys) => return issuer.caller(token, &read, &keys),
+                // Several tables can share an issuer, with different audiences or required claims.
+                Ok(keys) => match issuer.caller(token, &read, &keys) {
+                    Ok((vouched, until)) => return Ok((self.complete(vouched), until)),
+                    Err(why) => last = why,
+                },
                 Err(Some(why)) => last = why,
                 Err(None) => {}
             }
         }
         Err(last)
+    }
+
+    /// Adds what depends on the other issuers and on the clock.
+    fn complete(&self, vouched: Vouched) -> Vouched {
+        let email = vouched.email.as_deref().unwrap_or_default();
+        let mut others = self.0.iter().filter(|issuer| issuer.name != vouched.issuer);
+        let now_s = agreed_us() / 1_000_000;
+        // A time far in the future would make every later token look outdated.
+        let issued_at_s = vouched.issued_at_s.or(vouched.is_interactive.then_some(now_s));
+        Vouched {
+            is_other_issuers_domain: others.any(|issuer| claims::has_domain(&issuer.config, email)),
+            issued_at_s: issued_at_s.map(|at| at.min(now_s + CLOCKS_APART_S)),
+            ..vouched
+        }
+    }
+
+    /// Returns each issuer that users sign in with, and the expiry of its users' keys.
+    pub fn key_expiries(&self) -> impl Iterator<Item = (&str, KeyExpiry)> {
+        let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
+        issuers.map(|issuer| (issuer.name.as_str(), KeyExpiry(issuer.config.away_days)))
     }
 }
 
@@ -84,6 +109,6 @@ impl Issuer {
             return Err(LookupError::Token("it is for another service: its `aud` is none of the configured audiences"));
         }
         let vouched = claims::vouched(&self.name, &self.config, &claims);
-        Ok((vouched.ok_or(LookupError::Token("it names nobody: `sub` is missing"))?, until.saturating_mul(1_000_000)))
+        Ok((vouched.map_err(LookupError::Token)?, until.saturating_mul(1_000_000)))
     }
 }

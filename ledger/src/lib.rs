@@ -90,8 +90,9 @@ pub mod time;
 ///
 /// Release 2: reservations that hold more of quotas than of rates ([`model::Spend::extra_tokens`]), sessions ([`entry::Op::BeginSession`]),
 /// slices of every limit ([`model::CallerAmounts`]), rules of the firewall, what providers limit, and rules by time. Release 3: requests that
-/// are larger than a burst, models that are added while the group serves, and ids of providers in usage journals.
-pub const LEVELS: [u32; 3] = [1, 5, 6];
+/// are larger than a burst, models that are added while the group serves, and ids of providers in usage journals. Release 4: IP
+/// allow-lists, which nodes of earlier releases would not enforce.
+pub const LEVELS: [u32; 4] = [1, 5, 6, 7];
 
 /// The level of this build.
 pub const LEVEL: u32 = LEVELS[LEVELS.len() - 1];

@@ -222,6 +222,11 @@ impl Node {
             let operators = operator::router(admin);
             let pages = console::router::<Arrival>(operators.clone(), door);
             let router = api::router(app.clone()).merge(batches.router()).merge(operators).merge(pages);
+            debug_assert_eq!(
+                operator::paths_without_rule(&router),
+                [""; 0],
+                "every route needs a rule in the route table"
+            );
             api::serve(app, router, &http, listener, stopped, cores).await
         };
         Ok(Serving {

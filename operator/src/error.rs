@@ -138,6 +138,7 @@ impl From<StoreError> for AdminError {
             StoreError::Conflict { field, problem } => {
                 Self::Conflict { field: field.to_owned(), problem: problem.to_owned() }
             }
+            StoreError::Forbidden(_) | StoreError::SignIn(_) => Self::Forbidden(error.to_string()),
             StoreError::NotFound(what) => Self::NotFound(what.to_owned()),
             StoreError::Stale { .. } => Self::Stale(error.to_string()),
             StoreError::Busy { retry_after, .. } => {

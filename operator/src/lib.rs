@@ -50,7 +50,7 @@ mod time_rules;
 mod watch;
 pub mod workbook;
 
-pub use admin::{Admin, AdminKey, roles_of_routes, router};
+pub use admin::{Admin, AdminKey, Requirement, RouteRule, paths_without_rule, roles_of_routes, route_rules, router};
 pub use capacity::Capacity;
 pub use circuits::CircuitView;
 pub use cluster::{ClusterNode, ClusterStatus};

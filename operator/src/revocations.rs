@@ -10,7 +10,7 @@ use ledger::model::{Credential, Scope, TenantLimits};
 use raft::{Leader, Unproposed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use store::identity::{Identity, LedgerChange, OutboxRow, Verdicts};
+use store::identity::{Identity, KeyHash, LedgerChange, OutboxRow, Verdicts};
 
 /// How often the leader looks into the outbox.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -39,6 +39,16 @@ impl KeyLedger {
     /// of it. `expires_wall_us` is the key's own end.
     pub(crate) async fn revoke(&self, what: Vec<Credential>, expires_wall_us: Option<u64>) -> Result<(), AdminError> {
         let until_day = expires_wall_us.map_or(u64::MAX, |at| at / DAY_US + REMEMBERED_DAYS);
+        self.revoke_until(what, until_day).await
+    }
+
+    /// Revokes the secrets of a sign-in. The cluster keeps them only until shortly after they expire, because users sign out often.
+    pub(crate) async fn sign_out(&self, hashes: &[KeyHash], expires_wall_us: u64) -> Result<(), AdminError> {
+        let secrets = hashes.iter().map(|hash| Credential::Hash(hash.0)).collect();
+        self.revoke_until(secrets, expires_wall_us / DAY_US + 2).await
+    }
+
+    async fn revoke_until(&self, what: Vec<Credential>, until_day: u64) -> Result<(), AdminError> {
         let ops = what.iter().map(|&credential| Op::Revoke { credential, until_day }).collect();
         self.propose(ops).await.map_err(|error| match error {
             Unproposed::NotLeader { .. } | Unproposed::Stopped(_) => AdminError::Unavailable("the ledger".to_owned()),

@@ -6,6 +6,7 @@
 mod added_models;
 mod address;
 mod advice;
+mod allowed_ips;
 mod aws_profile;
 mod batches;
 mod cached_input;
@@ -31,6 +32,7 @@ mod vendors;
 
 pub use crate::prices::{Price, Rate};
 pub use added_models::{AddedAlias, AddedModel, AddedModels, Origin};
+pub use allowed_ips::AllowedIps;
 pub use aws_profile::AwsProfile;
 pub use base::Problem;
 pub use batches::Batches;
@@ -39,7 +41,7 @@ pub use cloud::Auth;
 pub use cloud_variables::{CloudVariables, TokenService};
 pub use dialects::tokens::Tokenizer;
 pub use header_pattern::HeaderPattern;
-pub use issuer::{Issuer, KUBERNETES, ROLES, seen_address};
+pub use issuer::{ClaimValues, Issuer, KUBERNETES, ROLES, seen_address};
 use ledger::model::PoolLimits;
 pub use ledger::model::{DegradedMode, NodeId};
 pub use marketplace::{Marketplace, MarketplaceMode, Privacy, Publication};
@@ -199,6 +201,8 @@ pub struct Http {
     pub allowed_origins: Vec<String>,
     /// Proxies that are believed whom `X-Forwarded-For` names: addresses, or networks as `10.0.0.0/8`.
     pub trusted_proxies: Vec<String>,
+    /// Addresses and networks that can use the admin API and the console's admin pages; empty: any.
+    pub admin_allowed_ips: Vec<String>,
     /// The maximum number of open connections. At the limit, idle connections are closed to admit new clients.
     pub max_connections: usize,
     /// The largest request body; larger ones are 413.
@@ -233,6 +237,7 @@ impl Default for Http {
             listen: "127.0.0.1:8081".into(),
             allowed_origins: vec!["*".into()],
             trusted_proxies: Vec::new(),
+            admin_allowed_ips: Vec::new(),
             max_connections: 20_000,
             max_body_bytes: 64 << 20,
             max_upload_bytes: 512 << 20,

@@ -25,7 +25,7 @@ const LAYERS: [(&str, &[&str]); 21] = [
     ("engine", &["base", "dialects", "firewall", "ledger", "net", "raft", "store", "trade"]),
     ("api", &["base", "dialects", "engine", "firewall", "ledger", "net", "proto", "raft", "store"]),
     ("batches", &["api", "base", "dialects", "engine", "ledger", "raft", "store"]),
-    ("operator", &["base", "engine", "firewall", "ledger", "raft", "replay", "store"]),
+    ("operator", &["base", "dialects", "engine", "firewall", "ledger", "raft", "replay", "store"]),
     ("console", &["base", "store"]),
     ("node", &["api", "base", "batches", "console", "engine", "net", "operator", "raft", "store"]),
     ("marketplace", &["base", "net", "store", "trade"]),

@@ -1,42 +1,94 @@
-//! What the claims of an issuer mean here: person, teams, role, priority.
+//! Maps an issuer's verified claims to a user or a program, with its teams, role and priority.
 
+use super::vendors;
 use serde_json::Value;
 use store::config::{Issuer, KUBERNETES};
-use store::identity::{Role, Vouched};
+use store::identity::{ModelPatterns, Role, Vouched};
 
 /// Where Kubernetes says the namespace of a pod. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
 const NAMESPACE: &str = "kubernetes.io.namespace";
 
-/// Whom verified claims name; none without a subject.
-pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Option<Vouched> {
+/// Returns the user or program that verified claims identify, or the reason why they are rejected.
+pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Result<Vouched, &'static str> {
     let text = |path: &str| texts(claims, path).into_iter().next();
-    let subject = claims["sub"].as_str().filter(|subject| !subject.is_empty())?;
-    // Whoever may choose an address there must not become somebody else here.
-    let is_seen = !matches!(&claims["email_verified"], Value::Bool(false)) && claims["email_verified"] != "false";
-    let email = text(&config.email).filter(|_| is_seen).map(|email| email.to_lowercase());
-    let name = text(&config.name).or_else(|| email.clone()).unwrap_or_else(|| subject.to_owned());
+    let sub = claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("it has no `sub` claim")?;
+    check_required(config, claims)?;
+    if vendors::has_groups_overage(config, claims) {
+        return Err(vendors::GROUPS_OVERAGE);
+    }
+    let okta_user = vendors::okta_user_id(claims);
+    let subject = match config.subject.as_str() {
+        "sub" => okta_user.unwrap_or(sub).to_owned(),
+        claim => text(claim).ok_or("it lacks the claim that the issuer's `subject` setting names")?,
+    };
+    // The `sub` of an Okta access token is the user's login, which is usually the email address.
+    let claimed_email = text(&config.email).or_else(|| okta_user.filter(|_| sub.contains('@')).map(|_| sub.to_owned()));
+    let verification = claimed_email.as_deref().and_then(|email| email_verification(config, claims, email));
+    let email = claimed_email.as_deref().filter(|_| verification != Some(false)).map(str::to_lowercase);
+    let name = text(&config.name).or_else(|| email.clone()).unwrap_or_else(|| sub.to_owned());
     let is_kubernetes = config.issuer == KUBERNETES || claims.get("kubernetes.io").is_some();
-    let of_team = if is_kubernetes && config.team.is_empty() { NAMESPACE } else { &config.team };
-    let teams = texts(claims, of_team).into_iter();
-    let teams = teams.map(|team| config.teams.get(&team).cloned().unwrap_or(team)).collect();
-    let said = texts(claims, &config.role);
-    let roles = said.iter().filter_map(|name| Role::parse(config.roles.get(name)?));
-    let domain = email.as_deref().and_then(|email| email.rsplit_once('@')).map(|(_, domain)| domain.to_owned());
-    Some(Vouched {
+    let team_claim = if is_kubernetes && config.team.is_empty() { NAMESPACE } else { &config.team };
+    let takes_unmapped = vendors::takes_unmapped_teams(config, claims)?;
+    let teams = texts(claims, team_claim).into_iter();
+    let teams = teams.filter_map(|team| mapped(&config.teams, &team).cloned().or(takes_unmapped.then_some(team)));
+    let groups = texts(claims, &config.role);
+    let roles = groups.iter().filter_map(|name| Role::parse(mapped(&config.roles, name)?));
+    let iss =
+        if vendors::is_google(config) { &config.issuer } else { claims["iss"].as_str().unwrap_or(&config.issuer) };
+    Ok(Vouched {
         issuer: issuer.to_owned(),
-        id: format!("{} {subject}", claims["iss"].as_str().unwrap_or(&config.issuer)),
+        id: format!("{iss} {subject}"),
+        former_id: (subject != sub).then(|| format!("{iss} {sub}")),
+        issued_at_s: claims["iat"].as_f64().filter(|at| *at >= 0.0).map(|at| at as u64),
+        is_interactive: false,
         name: name.strip_prefix("system:serviceaccount:").unwrap_or(&name).trim().chars().take(64).collect(),
+        is_email_verified: verification.unwrap_or(config.trust_email),
+        is_other_issuers_domain: false,
+        may_be_new: email.as_deref().is_some_and(|email| has_domain(config, email)),
         email,
-        is_person: text(&config.email).is_some(),
-        names_teams: !of_team.is_empty(),
+        is_person: claimed_email.is_some() || okta_user.is_some(),
+        names_teams: !team_claim.is_empty(),
         user_profile: config.user_profile.clone(),
         team_profile: config.team_profile.clone(),
-        teams,
+        teams: teams.collect(),
         new_teams: config.new_teams,
         role: (!config.role.is_empty()).then(|| strongest(roles).as_str()),
         priority: text(&config.priority).and_then(|level| level.parse().ok()).filter(|level| *level <= 9),
-        may_be_new: domain.is_some_and(|domain| config.domains.iter().any(|known| known.eq_ignore_ascii_case(&domain))),
     })
+}
+
+/// Returns whether the issuer's `domains` list the domain of this address.
+pub(super) fn has_domain(config: &Issuer, email: &str) -> bool {
+    let domain = email.rsplit_once('@').map(|(_, domain)| domain);
+    domain.is_some_and(|domain| config.domains.iter().any(|known| known.eq_ignore_ascii_case(domain)))
+}
+
+fn check_required(config: &Issuer, claims: &Value) -> Result<(), &'static str> {
+    for (claim, allowed) in &config.required_claims {
+        let allowed = ModelPatterns::new(allowed.patterns());
+        if !texts(claims, claim).iter().any(|value| allowed.allows(value)) {
+            return Err("its claims do not match the issuer's `required_claims`");
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the issuer verified this address, or `None` if the claims do not say.
+///
+/// `email_verified` (OpenID Connect Core 1.0, 5.1) and Entra ID's `xms_edov` describe only the standard `email` claim.
+fn email_verification(config: &Issuer, claims: &Value, email: &str) -> Option<bool> {
+    let flags = ["email_verified", "xms_edov"].map(|name| &claims[name]).into_iter().filter(|flag| !flag.is_null());
+    let is_true = |flag: &Value| *flag == true || flag.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    let is_verified = flags.map(is_true).reduce(|one, other| one && other)?;
+    if !is_verified || vendors::is_unmanaged_google_account(config, claims, email) {
+        return Some(false);
+    }
+    claims["email"].as_str().is_some_and(|standard| standard.trim().eq_ignore_ascii_case(email)).then_some(true)
+}
+
+/// Looks up a group in a mapping. Keycloak sends the group `core` as the path `/core`.
+fn mapped<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &str) -> Option<&'a String> {
+    names.get(group).or_else(|| names.get(group.strip_prefix('/')?))
 }
 
 /// Of several roles the one that may most.
@@ -60,6 +112,7 @@ fn texts(claims: &Value, path: &str) -> Vec<String> {
     let written = |value: &Value| match value {
         Value::String(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Value::Number(number) => Some(number.to_string()),
+        Value::Bool(flag) => Some(flag.to_string()),
         _ => None,
     };
     match at(claims, path) {
@@ -100,7 +153,51 @@ mod tests {
         let unseen = json!({ "sub": "17", "email": "ann@example.com", "email_verified": false });
         let unseen = vouched("company", &config, &unseen).unwrap();
         assert_eq!((unseen.email, unseen.may_be_new, unseen.role), (None, false, Some("gateway_user")));
-        assert_eq!(vouched("company", &config, &json!({ "email": "a@b.c" })), None);
+        assert_eq!(vouched("company", &config, &json!({ "email": "a@b.c" })), Err("it has no `sub` claim"));
+    }
+
+    #[test]
+    fn an_email_address_is_verified_only_if_the_issuer_says_so_or_is_trusted() {
+        let verified = |config: &Issuer, mut claims: Value| {
+            claims["sub"] = "17".into();
+            claims["email"] = "ann@example.com".into();
+            let ann = vouched("company", config, &claims).unwrap();
+            ann.email.map(|_| ann.is_email_verified)
+        };
+        let plain = Issuer::default();
+        let trusted = Issuer { trust_email: true, ..Issuer::default() };
+        let custom = Issuer { email: "upn".into(), ..Issuer::default() };
+        let google = Issuer { issuer: "https://accounts.google.com".into(), ..Issuer::default() };
+        for (config, claims, expected) in [
+            (&plain, json!({ "email_verified": true }), Some(true)),
+            (&plain, json!({ "email_verified": "true" }), Some(true)),
+            (&plain, json!({ "xms_edov": true }), Some(true)),
+            (&plain, json!({}), Some(false)),
+            (&plain, json!({ "email_verified": null }), Some(false)),
+            (&plain, json!({ "email_verified": 0 }), None),
+            (&plain, json!({ "email_verified": "False" }), None),
+            (&plain, json!({ "email_verified": true, "xms_edov": false }), None),
+            (&trusted, json!({}), Some(true)),
+            (&trusted, json!({ "xms_edov": false }), None),
+            (&custom, json!({ "email_verified": true, "upn": "olga@example.com" }), Some(false)),
+            (&google, json!({ "email_verified": true, "hd": "example.com" }), Some(true)),
+            (&google, json!({ "email_verified": true }), None),
+        ] {
+            assert_eq!(verified(config, claims.clone()), expected, "{claims}");
+        }
+    }
+
+    #[test]
+    fn githubs_shared_issuer_must_be_bound_to_an_organization() {
+        let github = Issuer { issuer: "https://token.actions.githubusercontent.com".into(), ..Issuer::default() };
+        let claims =
+            json!({ "sub": "repo:other/app:environment:ci", "repository_owner": "other", "environment": "ci" });
+        let by_environment = Issuer { team: "environment".into(), ..github.clone() };
+        assert!(vouched("github", &by_environment, &claims).unwrap_err().contains("required_claims"));
+        let by_owner = Issuer { team: "repository_owner".into(), ..github };
+        assert!(vouched("github", &by_owner, &claims).unwrap_err().contains("required_claims"));
+        let mapped = Issuer { teams: [("ours".to_owned(), "ci".to_owned())].into(), ..by_owner };
+        assert!(vouched("github", &mapped, &claims).unwrap().teams.is_empty());
     }
 
     #[test]

@@ -2,13 +2,13 @@
 //!
 //! Source: OpenID Connect Core 1.0, 3.1 (code flow); RFC 7636 (PKCE); RFC 8252 (command lines).
 
-use super::{CLOCKS_APART_S, Issuer, Issuers, claims, documents, token};
+use super::{CLOCKS_APART_S, Issuer, Issuers, claims, documents, token, vendors};
 use base::clock::agreed_us;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use std::time::Duration;
-use store::identity::Vouched;
+use store::identity::{KeyExpiry, Vouched};
 
 const HOUR_US: u64 = 3_600_000_000;
 /// The maximum time that the sign-in page waits for an issuer's discovery document and keys. Two new TLS connections take six round trips, 2.4
@@ -37,8 +37,8 @@ pub struct SignedIn {
     pub vouched: Vouched,
     /// When the sign-in ends.
     pub ends_at: u64,
-    /// When the person's other keys stop, unless they sign in again.
-    pub counts_until: Option<u64>,
+    /// The time for which the user's keys keep working without another sign-in.
+    pub key_expiry: KeyExpiry,
 }
 
 /// Why nobody is signed in.
@@ -101,13 +101,11 @@ impl Issuers {
         let refused = |why: String| NotSignedIn::Refused { issuer: name.to_owned(), why };
         let claims = claims.map_err(refused)?;
         let vouched = claims::vouched(&issuer.name, &issuer.config, &claims);
-        let vouched = vouched.ok_or_else(|| refused("it names nobody: `sub` is missing".to_owned()))?;
-        let now = agreed_us();
-        let after = |hours: u64| now.saturating_add(hours.saturating_mul(HOUR_US));
+        let vouched = vouched.map_err(|why| refused(why.to_owned()))?;
         Ok(SignedIn {
-            vouched,
-            ends_at: after(issuer.config.sign_in_hours),
-            counts_until: (issuer.config.away_days > 0).then(|| after(issuer.config.away_days.saturating_mul(24))),
+            vouched: self.complete(Vouched { is_interactive: true, ..vouched }),
+            ends_at: agreed_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
+            key_expiry: KeyExpiry(issuer.config.away_days),
         })
     }
 }
@@ -143,28 +141,48 @@ impl Issuer {
         let keys = self.documents.keys_of(&head).await.map_err(|_| "its id_token is of another issuer")?;
         let mut claims = token::verify(id_token, &head, &keys)?;
         token::until(&claims, agreed_us() / 1_000_000, CLOCKS_APART_S)?;
-        if !token::is_for(&claims, std::slice::from_ref(client_id)) {
+        // OpenID Connect Core 1.0, 3.1.3.7: `azp` names the client that the token was issued to.
+        let is_for_other_party = claims.get("azp").is_some_and(|party| party != client_id);
+        if !token::is_for(&claims, std::slice::from_ref(client_id)) || is_for_other_party {
             return Err("its id_token is for another client".to_owned());
         }
         if claims["nonce"] != *nonce {
             return Err("its id_token is of another sign-in".to_owned());
         }
-        // Many say more of a person there than in the token.
-        if let (Some(endpoint), Some(access)) =
-            (discovery["userinfo_endpoint"].as_str(), answer["access_token"].as_str())
-            && let Ok(Value::Object(more)) =
-                documents::json(self.documents.http().get(endpoint).bearer_auth(access).send().await).await
-            && more.get("sub") == claims.get("sub")
-            && let Value::Object(claims) = &mut claims
-        {
-            for (name, value) in more {
-                claims.entry(name).or_insert(value);
+        let userinfo_endpoint = discovery["userinfo_endpoint"].as_str();
+        if let Some((endpoint, access_token)) = userinfo_endpoint.zip(answer["access_token"].as_str()) {
+            let userinfo =
+                documents::json(self.documents.http().get(endpoint).bearer_auth(access_token).send().await).await;
+            merge_userinfo(&mut claims, userinfo.unwrap_or_default());
+            if vendors::has_groups_overage(&self.config, &claims) {
+                let groups = vendors::fetch_entra_groups(&self.documents, endpoint, access_token).await;
+                claims["groups"] =
+                    groups.map_err(|why| format!("{}. Microsoft Graph: {why}", vendors::GROUPS_OVERAGE))?;
             }
         }
         Ok(claims)
     }
 }
 
+/// Adds the claims that only the `userinfo` endpoint returns.
+fn merge_userinfo(claims: &mut Value, userinfo: Value) {
+    let (Value::Object(claims), Value::Object(mut userinfo)) = (claims, userinfo) else { return };
+    if userinfo.get("sub") != claims.get("sub") {
+        return;
+    }
+    if claims.get("email").is_some_and(|email| userinfo.get("email") != Some(email)) {
+        // This flag is about a different address.
+        userinfo.remove("email_verified");
+    }
+    for (name, value) in userinfo {
+        claims.entry(name).or_insert(value);
+    }
+}
+
+/// Percent-encodes all but the unreserved characters. Google does not decode the client ID in the `Authorization` header, and its IDs
+/// contain `-` and `.`.
 fn encoded(text: &str) -> String {
-    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
+    const RESERVED: &percent_encoding::AsciiSet =
+        &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    percent_encoding::utf8_percent_encode(text, RESERVED).to_string()
 }

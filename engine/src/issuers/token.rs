@@ -27,7 +27,11 @@ pub(super) fn read(token: &str) -> Option<Head> {
     }
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: Value = serde_json::from_slice(&claims).ok()?;
-    Some(Head { issuer: claims["iss"].as_str()?.to_owned(), key: head.kid, algorithm: head.alg })
+    // Google documents both spellings of its issuer.
+    let issuer = Some(claims["iss"].as_str()?)
+        .filter(|iss| *iss != "accounts.google.com")
+        .unwrap_or("https://accounts.google.com");
+    Some(Head { issuer: issuer.to_owned(), key: head.kid, algorithm: head.alg })
 }
 
 /// The claims of a token that one of these keys has signed.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cell::Cell;
 
 /// The byte that a ledger in each form begins with.
-const MARKS: [u8; LEVELS.len()] = [10, 14, 15];
+const MARKS: [u8; LEVELS.len()] = [10, 14, 15, 16];
 
 /// The newest form.
 const NEWEST: u8 = LEVELS.len() as u8;

@@ -77,6 +77,14 @@ fn flatten(
                     settings.push(Setting { path: path.clone(), value, layer: layer.clone() });
                 }
             }
+            (Some(Schema::Strings), value @ (Value::String(_) | Value::Array(_))) => {
+                settings.push(Setting { path: path.clone(), value, layer: layer.clone() });
+            }
+            (Some(Schema::Strings), _) => {
+                let problem =
+                    "must be a string or an array of strings. Put numbers, and claim names with dots, in quotes";
+                faults.push(Fault::new(layer, key_of(path), problem));
+            }
             (Some(Schema::Leaf(default)), value) if value.same_type(default) => {
                 settings.push(Setting { path: path.clone(), value, layer: layer.clone() });
             }

@@ -9,6 +9,8 @@ use toml::Value;
 pub(super) enum Schema {
     /// A value, with its default, which also gives its type.
     Leaf(Value),
+    /// A string, or an array of strings.
+    Strings,
     /// A table: keys that have a meaning, and what stands under any other name, where names are free.
     Table { known: BTreeMap<String, Schema>, rest: Option<Box<Schema>> },
     /// An array of tables.
@@ -28,7 +30,8 @@ impl Schema {
         *price.known_mut("rates") = Schema::Tables(Box::new(Self::of(&Rate::default())));
         root.known_mut("prices").set_rest(price);
         root.known_mut("time_rules").set_rest(Self::of(&TimeRule::default()));
-        let mut issuer = Self::of(&Issuer::default());
+        let mut issuer = Self::of(&Issuer { away_days: Some(0), ..Issuer::default() });
+        issuer.known_mut("required_claims").set_rest(Schema::Strings);
         for names in ["teams", "roles"] {
             issuer.known_mut(names).set_rest(Schema::Leaf(Value::String(String::new())));
         }

@@ -7,12 +7,11 @@
 
 use super::Admin;
 use super::fields::Fields;
-use super::own_keys::Person;
+use super::own_keys::user_id;
+use super::who::Who;
 use crate::error::{AdminError, json};
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use base::clock::agreed_us;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, Uri};
@@ -29,14 +28,6 @@ const INTERVAL_S: u64 = 2;
 /// Letters that make no words and are not mistaken for each other (RFC 8628, 6.1). Twelve of them, since anybody may have codes made.
 const LETTERS: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const CODE_CHARS: usize = 12;
-
-pub(super) fn router() -> Router<Admin> {
-    Router::new()
-        .route("/.well-known/oauth-authorization-server", get(addresses))
-        .route("/oauth/device_authorization", post(begin))
-        .route("/oauth/token", post(token))
-        .route("/api/v1/me/devices", post(allow))
-}
 
 /// The gateway's address; not found where nobody signs in.
 fn address(admin: &Admin, headers: &HeaderMap, uri: &Uri) -> Result<String, AdminError> {
@@ -57,7 +48,11 @@ fn user_code(device_code: &str) -> String {
     hash.0[..CODE_CHARS].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
-async fn addresses(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
+pub(super) async fn addresses(
+    State(admin): State<Admin>,
+    headers: HeaderMap,
+    uri: Uri,
+) -> Result<Response, AdminError> {
     let address = address(&admin, &headers, &uri)?;
     let shown = value!({
         "issuer": address, "device_authorization_endpoint": format!("{address}/oauth/device_authorization"),
@@ -67,7 +62,7 @@ async fn addresses(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> 
     Ok(json(StatusCode::OK, &shown))
 }
 
-async fn begin(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
+pub(super) async fn begin(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
     let address = address(&admin, &headers, &uri)?;
     // A seal is another one each time.
     let device_code = sealer(&admin).seal(&(agreed_us() / 1_000_000 + CODE_S).to_string());
@@ -80,7 +75,7 @@ async fn begin(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Resu
     Ok(json(StatusCode::OK, &shown))
 }
 
-async fn token(
+pub(super) async fn token(
     State(admin): State<Admin>,
     axum::Form(form): axum::Form<HashMap<String, String>>,
 ) -> Result<Response, AdminError> {
@@ -103,24 +98,20 @@ async fn token(
             ))
         }
         Ok(None) => refused("authorization_pending"),
-        Err(StoreError::Invalid { .. }) => refused("access_denied"),
+        Err(StoreError::Invalid { .. } | StoreError::SignIn(_)) => refused("access_denied"),
         Err(error) => Err(error.into()),
     }
 }
 
 /// Somebody who has signed in lets a program in, for as long as that sign-in lasts.
-async fn allow(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let person = Person::of(&admin, &head.headers).await?;
-    let mut fields = Fields::of_body(body).await?;
+pub(super) async fn allow(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::of_body(request.into_body()).await?;
     let code = fields.text("code")?.unwrap_or_default().to_uppercase().replace(['-', ' '], "");
     fields.done()?;
     if code.len() != CODE_CHARS || !code.bytes().all(|letter| LETTERS.contains(&letter)) {
         return Err(AdminError::invalid("code", "must be the twelve letters that the program shows"));
     }
-    let ends_at = person.caller.expires_at;
-    let ends_at =
-        ends_at.ok_or_else(|| AdminError::Forbidden("sign in at your company first, not with a key".to_owned()))?;
-    admin.identity.allow_device(&code, person.id, ends_at).await?;
+    let ends_at = who.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
+    admin.identity.allow_device(&code, user_id(&who)?, ends_at).await?;
     Ok(json(StatusCode::OK, &value!({ "ends_at": store::written::moment(ends_at) })))
 }

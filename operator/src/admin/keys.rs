@@ -3,8 +3,8 @@
 use super::fields::{Fields, PathName, day, version};
 use super::people::{self, team_id, team_of, user_id};
 use super::time_rules;
-use super::who::Who;
-use super::{Admin, member_keys, quotas};
+use super::who::{Action, Who};
+use super::{Admin, key_grants, member_keys, permissions, quotas};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -14,8 +14,8 @@ use ledger::model::{Credential, Priority, Scope, ScopeKind};
 use serde::Serialize;
 use store::calendar::Calendar;
 use store::identity::{
-    Key, KeyChange, KeyRef, Limits, ListPage, NewKey, Once, OwnerRef, PAGE, Role, RouteGroup, Scopes, StoreError, Tier,
-    parse_id,
+    Key, KeyChange, KeyHash, KeyRef, Limits, ListPage, NewKey, Once, OwnerRef, PAGE, Role, RouteGroup, Scopes,
+    StoreError, Tier, parse_id,
 };
 use store::usage::last_days;
 use store::written::moment;
@@ -83,6 +83,10 @@ pub(crate) struct KeyView {
     /// The profile that each of these people gets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub people_profile: Option<String>,
+    /// The networks that its requests must come from; empty for any.
+    pub allowed_ips: Vec<String>,
+    /// The role of its creator; null for a key from an earlier release.
+    pub created_by_role: Option<&'static str>,
     /// In a list with `used`: the quota of which the largest part is taken.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fullest_quota: Option<serde_json::Value>,
@@ -94,13 +98,14 @@ pub(crate) struct KeyView {
 impl From<&Key> for KeyView {
     fn from(key: &Key) -> Self {
         let caller = &key.caller;
+        let [priority, ceiling] = key.effective_priorities();
         Self {
             id: hex::encode(caller.key_id),
             prefix: caller.key_prefix.to_string(),
             name: caller.key_name.to_string(),
             tier: caller.tier,
-            priority: caller.priority.0,
-            priority_ceiling: caller.ceiling.0,
+            priority: priority.0,
+            priority_ceiling: ceiling.0,
             limits: key.limits,
             user_id: caller.user.map(hex::encode),
             user: key.user_name.clone(),
@@ -120,6 +125,8 @@ impl From<&Key> for KeyView {
             origin: key.source.as_ref().map(|source| source.origin.clone()),
             people_by: caller.people_by().map(str::to_owned),
             people_profile: key.people_profile.clone(),
+            allowed_ips: key.allowed_ips.to_strings(),
+            created_by_role: key.delegation.creator.map(Role::as_str),
             fullest_quota: None,
             notes: Vec::new(),
         }
@@ -144,12 +151,13 @@ pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Reques
     let mut new = NewKey::named(&fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is missing"))?);
     let mut change = change(&admin, &who, None, &mut fields).await?;
     fields.done()?;
-    let (team, user) = (change.team.flatten(), change.user.flatten());
-    if let (Some(own), None, None) = (who.team()?, team, user) {
+    if let Some(own) = who.team()? {
+        // A lead's key stays in her team, whichever teams its user has or joins.
         change.team = Some(Some(own));
     }
-    let team = team_of(&admin, change.team.flatten(), user).await?;
-    who.sees(team.as_ref().map(|team| team.scope.id))?;
+    let team = team_of(&admin, change.team.flatten(), change.user.flatten()).await?;
+    let has_team_priority = team.as_ref().is_some_and(|team| team.members.priority.is_some());
+    new.delegation = key_grants::for_new_key(&admin, &who, has_team_priority && !key_grants::sets_priority(&change));
     if let Some(team) = team {
         member_keys::given(&mut change, &team.members);
         if who.team()?.is_some() {
@@ -178,12 +186,13 @@ pub(super) fn fill(admin: &Admin, new: &mut NewKey, change: KeyChange) {
     new.profile = change.profile.unwrap_or_default();
     new.people_by = change.people_by.unwrap_or_default();
     new.people_profile = change.people_profile.unwrap_or_default();
+    new.allowed_ips = change.allowed_ips.unwrap_or_default();
     new.suspended_at = change.suspended.unwrap_or(false).then(agreed_us);
 }
 
 /// The answer to a request that was done already. The key in clear was in the first answer only: who lost that one
 /// rotates the key.
-async fn done(admin: &Admin, once: Option<&Once>) -> Result<Option<Response>, AdminError> {
+pub(super) async fn done(admin: &Admin, once: Option<&Once>) -> Result<Option<Response>, AdminError> {
     let Some(once) = once else { return Ok(None) };
     let Some(id) = admin.identity.done(once).await? else { return Ok(None) };
     let key = admin.identity.key(&KeyRef::parse(&id)?).await?;
@@ -199,7 +208,7 @@ pub(super) async fn update(
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
     let now = admin.identity.key(&KeyRef::parse(&which)?).await?;
-    who.may_change_key(&now)?;
+    permissions::change_key(&admin, &who, &now).await?;
     let name = fields.text("name")?;
     let (version, keep) = (version(&mut fields, &head.headers)?, fields.flag("keep")?);
     let mut change = KeyChange { name, version, ..change(&admin, &who, Some(&now), &mut fields).await? };
@@ -208,20 +217,18 @@ pub(super) async fn update(
         return Err(AdminError::invalid("id", "is the key of a sign-in, which says whose it is and when it ends"));
     }
     if let Some(own) = who.team()? {
-        // It stays in the team, whoever has it.
-        let (team, user) = (change.team.unwrap_or(now.own_team), change.user.unwrap_or(now.caller.user));
-        if team.is_none() && user.is_none() {
-            change.team = Some(Some(own));
-        } else {
-            who.sees(team_of(&admin, team, user).await?.map(|team| team.scope.id))?;
+        if now.is_of_sign_in() && change.team.is_some() {
+            who.root("Only an admin can change the team of a sign-in key.")?;
         }
         let team = team_of(&admin, Some(own), None).await?;
         team.map_or(Ok(()), |team| member_keys::within(&admin, &team, &change))?;
     }
+    time_rules::check_keep(&who, keep)?;
     let notes = notes(&admin, change.models.as_deref());
     let id = now.caller.key_id;
-    let key = admin.identity.update_key(&KeyRef::Id(id), &change, &who.actor).await?;
     let sets_priority = change.priority.is_some() || change.tier.is_some();
+    key_grants::for_change(&admin, &who, &now, &mut change)?;
+    let key = admin.identity.update_key(&KeyRef::Id(id), &change, &who.actor).await?;
     time_rules::hold(&admin, Scope { kind: ScopeKind::Key, id }, &change.limits, sets_priority, keep, &who).await?;
     Ok(json(StatusCode::OK, &KeyView { notes, ..KeyView::from(&key) }))
 }
@@ -232,22 +239,49 @@ pub(super) async fn rotate(
     PathName(which): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let (mut fields, bytes) = Fields::with_bytes(body).await?;
-    let once = who.once(&head.headers, &format!("rotate {which}"), &bytes)?;
-    if let Some(answer) = done(&admin, once.as_ref()).await? {
-        return Ok(answer);
+    let rotation = Rotation::read(&who, &which, request).await?;
+    if let Some(response) = done(&admin, rotation.once.as_ref()).await? {
+        return Ok(response);
     }
-    let overlap_s = fields.whole("overlap_s", OVERLAP_S_MAX)?.unwrap_or(OVERLAP_S);
-    fields.done()?;
     let now = admin.identity.key(&KeyRef::parse(&which)?).await?;
-    who.may_change_key(&now)?;
+    permissions::change_key(&admin, &who, &now).await?;
     if now.is_of_sign_in() {
         return Err(AdminError::invalid(
             "id",
             "is the key of a sign-in, which its person renews: revoke it to end all of them",
         ));
     }
+    let default_priority = Priority(admin.default_priority);
+    who.authorize(Action::ReissueKey(&now, default_priority))?;
+    let delegation = now.delegation.restricted_to(who.role, default_priority);
+    key_grants::restrict(&admin, &who, &now, delegation, who.team()?).await?;
+    rotate_secret(&admin, &who, &now, rotation).await
+}
+
+/// A request to rotate a key.
+pub(super) struct Rotation {
+    pub(super) once: Option<Once>,
+    overlap_s: u64,
+}
+
+impl Rotation {
+    pub(super) async fn read(who: &Who, which: &str, request: Request) -> Result<Self, AdminError> {
+        let (head, body) = request.into_parts();
+        let (mut fields, bytes) = Fields::with_bytes(body).await?;
+        let once = who.once(&head.headers, &format!("rotate {which}"), &bytes)?;
+        let overlap_s = fields.whole("overlap_s", OVERLAP_S_MAX)?.unwrap_or(OVERLAP_S);
+        fields.done()?;
+        Ok(Self { once, overlap_s })
+    }
+}
+
+/// Gives a key a new secret. The caller has authorized this.
+pub(super) async fn rotate_secret(
+    admin: &Admin,
+    who: &Who,
+    now: &Key,
+    Rotation { once, overlap_s }: Rotation,
+) -> Result<Response, AdminError> {
     let until = agreed_us() + overlap_s * 1_000_000;
     let id = KeyRef::Id(now.caller.key_id);
     let before = if overlap_s == 0 { admin.identity.secrets(&id).await?.1 } else { Vec::new() };
@@ -312,7 +346,14 @@ pub(super) async fn revoke(
     let which = KeyRef::parse(&which)?;
     let (id, expires_at, hashes) = match (admin.identity.key_to_revoke(&which).await, &which) {
         (Ok((caller, hashes)), _) => {
-            who.may_change_caller(&caller)?;
+            who.authorize(Action::ChangeKey(&caller))?;
+            // A lead can revoke her team's keys during a database outage, when these details are unknown.
+            if who.role == Role::TeamLead
+                && let Ok(key) = admin.identity.key(&KeyRef::Id(caller.key_id)).await
+            {
+                permissions::change_key(&admin, &who, &key).await?;
+                who.authorize(Action::RevokeKey(&key))?;
+            }
             (caller.key_id, caller.expires_at, hashes)
         }
         // With the id the ledger needs no more.
@@ -322,6 +363,17 @@ pub(super) async fn revoke(
         }
         (Err(error), _) => return Err(error.into()),
     };
+    revoke_everywhere(&admin, who, id, expires_at, &hashes).await
+}
+
+/// Revokes a key in the cluster and in the database. The caller has authorized this.
+pub(super) async fn revoke_everywhere(
+    admin: &Admin,
+    who: Who,
+    id: [u8; 16],
+    expires_at: Option<u64>,
+    hashes: &[KeyHash],
+) -> Result<Response, AdminError> {
     let key = Credential::Scope(Scope { kind: ScopeKind::Key, id });
     let secrets = hashes.iter().map(|hash| Credential::Hash(hash.0));
     // The ledger first: it beats every store, whatever becomes of them.
@@ -385,7 +437,11 @@ pub(super) async fn change(
     };
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Admin)) {
         let user = change.user.unwrap_or(now.and_then(|key| key.caller.user));
-        may_open_admin_routes(admin, who, user).await?;
+        let role = match user {
+            Some(user) => Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(user)).await?.role),
+            None => None,
+        };
+        who.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
     }
     (change.profile, change.suspended) = (people::profile(fields)?, fields.choice("suspended")?);
     change.people_by = fields.nullable_text("people_by")?.map(|by| by.unwrap_or_default().trim().to_lowercase());
@@ -394,26 +450,18 @@ pub(super) async fn change(
         admin.needs_upgrade("keys that name people")?;
     }
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Own)) {
+        if !now.is_some_and(|key| key.caller.scopes.allows(RouteGroup::Own)) {
+            who.authorize(Action::GrantScope(RouteGroup::Own, None))?;
+        }
         admin.needs_upgrade("keys that make others")?;
     }
+    change.allowed_ips = admin.read_allowed_ips(fields)?;
     if let Some(day) = day(fields, "expires_on")? {
         let of_now = now.map(|key| (key.caller.team, key.caller.user)).unwrap_or_default();
         let (team, user) = (change.team.unwrap_or(of_now.0), change.user.unwrap_or(of_now.1));
         change.expires_at = Some(Some(end_of(admin, day, team, user).await?));
     }
     Ok(change)
-}
-
-/// Who leads a team, or only looks, may get the scope `admin` of any admin; all others of a root admin.
-async fn may_open_admin_routes(admin: &Admin, who: &Who, user: Option<[u8; 16]>) -> Result<(), AdminError> {
-    let role = match user {
-        Some(user) => Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(user)).await?.role),
-        None => None,
-    };
-    match role {
-        Some(Role::TeamLead | Role::Auditor | Role::Finance) if who.team()?.is_none() => Ok(()),
-        _ => who.root("only a root_admin gives the scope admin"),
-    }
 }
 
 /// When a day is over where a key's team is, or else where quotas begin anew.

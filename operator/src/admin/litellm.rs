@@ -1,79 +1,66 @@
 //! `GET /key/info` and `GET /spend/logs`, as scripts ask a LiteLLM proxy for them: what a key may spend, and what it has spent by the day. A key sees
-//! itself; admins see every key.
+//! itself, and a role sees what it sees in the admin API.
 //!
 //! Source of the shapes: `key_management_endpoints.py` and `spend_management_endpoints.py` of litellm 1.108.
 
 use super::fields::{Fields, day};
-use super::who::{self, Who};
+use super::route::Access;
+use super::who::{Action, Who};
 use super::{Admin, quotas};
 use crate::error::{AdminError, json};
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use axum::routing::get;
-use http::header::AUTHORIZATION;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
-use store::identity::{Key, KeyHash, KeyRef, LookupError, quota_rows};
+use store::identity::{Key, KeyHash, KeyRef, Role, quota_rows};
 use store::usage::costs_by_day;
 use store::written::moment;
 
 const NANO: f64 = 1e9;
 /// A year and a month of days.
 const DAYS_MAX: u64 = 400;
+/// The roles of `GET /keys/{key}` and of `GET /usage/summary`.
+const KEY_READERS: [Role; 4] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor];
+const SPEND_READERS: [Role; 5] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor, Role::Finance];
 
-pub(super) fn router() -> Router<Admin> {
-    Router::new().route("/key/info", get(key_info)).route("/spend/logs", get(spend_logs))
-}
-
-/// The key of whoever asks; none for an admin.
-async fn own(admin: &Admin, headers: &HeaderMap) -> Result<Option<[u8; 16]>, AdminError> {
-    Ok(match who::who(admin, headers).await {
-        Ok(Who { .. }) => None,
-        Err(AdminError::Unauthorized | AdminError::Forbidden(_)) => {
-            let presented = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
-            let presented = presented.split_once(' ').map_or(presented, |(_, key)| key).trim();
-            match admin.identity.lookup(presented).await {
-                Ok(caller) => Some(caller.key_id),
-                Err(LookupError::StoresDown) => return Err(AdminError::Unavailable("the key store".to_owned())),
-                Err(_) => return Err(AdminError::Unauthorized),
-            }
-        }
-        Err(error) => return Err(error),
-    })
-}
-
-/// The key that is meant: that of the caller, or the one that an admin names by itself, by its hash or by its name. None for all.
-async fn meant(admin: &Admin, headers: &HeaderMap, named: Option<String>) -> Result<Option<Key>, AdminError> {
-    let own = own(admin, headers).await?;
+/// Returns the key that the request names by its secret, hash or name. Without a name, returns the caller's own key if the caller has none
+/// of these roles.
+async fn requested_key(
+    admin: &Admin,
+    who: &Who,
+    roles: &[Role],
+    named: Option<&str>,
+) -> Result<Option<Key>, AdminError> {
+    let has_role = who.authorize(Action::Call(&Access::Roles(roles.to_vec()))).is_ok();
+    let own = who.caller.as_ref().map(|caller| caller.key_id);
     let Some(named) = named else {
-        return match own {
+        return match own.filter(|_| !has_role) {
             Some(id) => Ok(Some(admin.identity.key(&KeyRef::Id(id)).await?)),
             None => Ok(None),
         };
     };
     let mut hash = [0; 32];
-    let hash = hex::decode_to_slice(&named, &mut hash).map_or_else(|_| KeyHash::of(&named), |()| KeyHash(hash));
+    let hash = hex::decode_to_slice(named, &mut hash).map_or_else(|_| KeyHash::of(named), |()| KeyHash(hash));
     let found = admin.identity.keys_with(&[hash]).await?.into_iter().next().map(|(_, key)| key);
     let key = match found {
         Some(key) => key,
-        None if own.is_none() && !named.starts_with("sk-") => admin.identity.key(&KeyRef::parse(&named)?).await?,
+        None if has_role && !named.starts_with("sk-") => admin.identity.key(&KeyRef::parse(named)?).await?,
         None => return Err(AdminError::NotFound("key".to_owned())),
     };
-    if own.is_some_and(|own| own != key.caller.key_id) {
-        return Err(AdminError::Forbidden("a key sees itself alone".to_owned()));
+    if own != Some(key.caller.key_id) {
+        if !has_role {
+            return Err(AdminError::Forbidden("a key sees itself alone".to_owned()));
+        }
+        who.sees(key.caller.team)?;
     }
     Ok(Some(key))
 }
 
-async fn key_info(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (head, _) = request.into_parts();
-    let (mut fields, headers) = (Fields::of_query(&head.uri)?, head.headers);
-    let named = fields.text("key")?;
-    let shown = named.clone();
-    let key = meant(&admin, &headers, named).await?;
+pub(super) async fn key_info(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+    let shown = Fields::of_query(request.uri())?.text("key")?;
+    let key = requested_key(&admin, &who, &KEY_READERS, shown.as_deref()).await?;
     let key = key.ok_or_else(|| AdminError::invalid("key", "is missing: an admin says which"))?;
     let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
     let known = admin.quotas.of(scope);
@@ -88,7 +75,8 @@ async fn key_info(State(admin): State<Admin>, request: Request) -> Result<Respon
         Some((_, used)) => used["used"].as_u64().unwrap_or(0),
         None => {
             let today = base::clock::wall_us() / 86_400_000_000;
-            let days = costs_by_day(admin.identity.database(), Some(scope.id), [today.saturating_sub(DAYS_MAX), today]);
+            let days =
+                costs_by_day(admin.identity.database(), Some(scope.id), None, [today.saturating_sub(DAYS_MAX), today]);
             let days = admin.identity.while_up(days).await.unwrap_or_default();
             days.iter().map(|(_, _, cost)| cost).sum()
         }
@@ -116,9 +104,8 @@ async fn key_info(State(admin): State<Admin>, request: Request) -> Result<Respon
 }
 
 /// What each day cost, the last one included.
-async fn spend_logs(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (head, _) = request.into_parts();
-    let (mut fields, headers) = (Fields::of_query(&head.uri)?, head.headers);
+pub(super) async fn spend_logs(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::of_query(request.uri())?;
     let (named, first, last) =
         (fields.text("api_key")?, day(&mut fields, "start_date")?, day(&mut fields, "end_date")?);
     let is_summed = fields.choice("summarize")?.unwrap_or(true);
@@ -126,10 +113,14 @@ async fn spend_logs(State(admin): State<Admin>, request: Request) -> Result<Resp
         let problem = "and end_date are needed: single calls are at GET /api/v1/admin/usage";
         return Err(AdminError::invalid("start_date", problem));
     };
-    let key = meant(&admin, &headers, named).await?;
+    let key = requested_key(&admin, &who, &SPEND_READERS, named.as_deref()).await?;
+    let scope = key.as_ref().map(|key| key.caller.key_id);
+    // A key can have spent for other teams, which a lead does not see.
+    let is_own = scope.is_some() && scope == who.caller.as_ref().map(|caller| caller.key_id);
+    let team = if is_own { None } else { who.team()? };
     let number = |date: time::Date| u64::try_from(date.to_julian_day() - EPOCH).unwrap_or(0);
     let days = [number(first), number(last).min(number(first) + DAYS_MAX)];
-    let costs = costs_by_day(admin.identity.database(), key.as_ref().map(|key| key.caller.key_id), days);
+    let costs = costs_by_day(admin.identity.database(), scope, team, days);
     let costs = admin.identity.while_up(costs).await.map_err(store::identity::StoreError::from)?;
     let mut by_day: BTreeMap<u64, Map<String, Value>> = BTreeMap::new();
     for (day, model, cost) in costs {

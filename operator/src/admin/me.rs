@@ -3,13 +3,11 @@
 
 use super::Admin;
 use super::quotas::{of_models, shown_use};
-use super::who::{caller, presented};
+use super::who::Who;
 use crate::error::{AdminError, json};
 use crate::quotas::QuotaUse;
-use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::get;
 use http::{HeaderMap, StatusCode};
 use ledger::model::{QuotaKind, Scope, ScopeKind};
 use serde_json::{Map, Value, json as value};
@@ -20,17 +18,11 @@ use store::identity::{
 use store::usage::{By, Month, Only, usage_report};
 use store::written::{kind, moment};
 
-pub(super) fn router() -> Router<Admin> {
-    Router::new().route("/me", get(me)).route("/api/v1/me", get(me))
-}
-
-async fn me(State(admin): State<Admin>, headers: HeaderMap) -> Result<Response, AdminError> {
-    let presented = presented(&headers).ok_or(AdminError::Unauthorized)?;
-    if admin.key.is(presented) {
+pub(super) async fn me(State(admin): State<Admin>, who: Who, headers: HeaderMap) -> Result<Response, AdminError> {
+    let Some(caller) = who.caller else {
         let shown = value!({ "key": null, "admin": true, "limits": [], "models": models(&admin, |_| true) });
         return Ok(json(StatusCode::OK, &shown));
-    }
-    let caller = caller(&admin, &headers).await?;
+    };
     let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let paying = match (caller.people_by().and_then(text), caller.user.and_then(|_| text(TEAM_HEADER))) {
         (Some(person), _) => admin.identity.as_person(&caller, &person).await,

@@ -1,8 +1,11 @@
 //! The admin routes: keys, users, teams, usage, pools and the cluster's state as JSON, behind an admin's key.
 
+mod access_findings;
 mod advice;
 mod alerts;
+mod all_routes;
 mod audit;
+mod authentication;
 mod batches;
 mod bills;
 mod caches;
@@ -18,6 +21,7 @@ mod extras;
 mod fields;
 mod firewall;
 mod firewall_stats;
+mod key_grants;
 mod keys;
 mod litellm;
 mod marketplace;
@@ -29,6 +33,7 @@ mod openapi;
 mod own_keys;
 mod people;
 mod period;
+mod permissions;
 mod pools;
 mod preview;
 mod price_import;
@@ -51,6 +56,8 @@ mod when;
 mod who;
 mod why;
 
+pub use all_routes::{Requirement, RouteRule, paths_without_rule, route_rules, router};
+
 use crate::capacity::Capacity;
 use crate::error::AdminError;
 use crate::quotas::QuotaLedger;
@@ -61,18 +68,16 @@ use crate::shared_settings::SharedSettings;
 use crate::time_rules::TimeRules;
 use crate::watch;
 use crate::{databases, file_differences, finding_alerts, pace};
-use axum::Router;
 use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
 use engine::issuers::Issuers;
 use engine::telemetry::Telemetry;
 use engine::{App, RejectedClients};
 use futures_util::future::BoxFuture;
 use std::path::Path;
 use std::sync::Arc;
-use store::config::{Config, PriceCatalogue};
+use store::config::{AllowedIps, Config, PriceCatalogue};
 use store::identity::{Identity, KeyHash, ModelPatterns};
 use store::price_book::PriceBook;
 
@@ -81,6 +86,8 @@ use store::price_book::PriceBook;
 pub struct Admin {
     /// Who may use them.
     key: AdminKey,
+    /// The networks that can use them.
+    allowed_ips: AllowedIps,
     identity: Identity,
     /// The priority of a new key that says nothing of it.
     default_priority: u8,
@@ -134,6 +141,7 @@ impl Admin {
         tokio::spawn(telemetry.clone().run());
         let admin = Self {
             key,
+            allowed_ips: AllowedIps::parse(&config.http.admin_allowed_ips).expect("the configuration was validated"),
             identity,
             default_priority: config.scheduling.default_priority,
             replays: Replays::new(app.clone(), capacity.quotas()),
@@ -181,6 +189,19 @@ impl Admin {
         self.capacity.leader().with_state(|state| crate::error::may_have(what, 3, state))
     }
 
+    /// Reads the field `allowed_ips`. Nodes of earlier releases would not enforce it, so it needs a finalized upgrade.
+    fn read_allowed_ips(&self, fields: &mut fields::Fields) -> Result<Option<AllowedIps>, AdminError> {
+        if !fields.has("allowed_ips") {
+            return Ok(None);
+        }
+        let list = AllowedIps::parse(&fields.texts("allowed_ips")?);
+        let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem))?;
+        if !list.is_empty() {
+            self.capacity.leader().with_state(|state| crate::error::may_have("IP allow-lists", 4, state))?;
+        }
+        Ok(Some(list))
+    }
+
     /// Says so where a name or a pattern means no model that is served.
     pub(super) fn unknown_model(&self, name: &str) -> Option<String> {
         let served = &self.app.pools.configured().served;
@@ -222,23 +243,6 @@ impl AdminKey {
     }
 }
 
-/// All routes under `/api/v1/admin`; nothing is answered, or read, without an admin's key.
-pub fn router(admin: Admin) -> Router {
-    table::router(&admin)
-        .route("/api/v1/admin", any(unknown))
-        .route("/api/v1/admin/{*rest}", any(unknown))
-        .method_not_allowed_fallback(async || AdminError::MethodNotAllowed)
-        .layer(from_fn_with_state(admin.clone(), known))
-        .layer(from_fn_with_state(admin.clone(), who::authorize))
-        .merge(litellm::router())
-        .merge(me::router())
-        .merge(own_keys::router())
-        .merge(why::router())
-        .merge(sign_in::router())
-        .merge(devices::router())
-        .with_state(admin)
-}
-
 /// Every admin route, as `get /keys`, with the roles that may use it.
 pub fn roles_of_routes() -> Vec<(String, Vec<store::identity::Role>)> {
     table::routes().iter().map(|route| (format!("{} {}", route.method, route.path), route.may())).collect()
@@ -256,10 +260,6 @@ async fn known(State(admin): State<Admin>, request: Request, next: Next) -> Resp
         return AdminError::NothingKnown.into_response();
     }
     next.run(request).await
-}
-
-async fn unknown() -> AdminError {
-    AdminError::NotFound("route".to_owned())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `/api/v1/openapi.json`: the table of routes as an OpenAPI document.
 
-use super::route::{Kind, Route};
-use super::table::{ROOT, routes};
+use super::route::{Kind, ROOT, Route};
+use super::table::routes;
 use crate::error::json;
 use axum::response::Response;
 use http::StatusCode;

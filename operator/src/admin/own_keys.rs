@@ -1,89 +1,61 @@
-//! `/api/v1/me/keys`: whoever has signed in makes, renews and ends keys alone, within what the team lets its members have.
+//! `/api/v1/me/keys` and `/api/v1/me/team`: users create, rotate and revoke their own keys, within their team's member settings.
+
+mod allowance;
 
 use super::fields::{Fields, PathName};
-use super::keys::{self, Created, KeyView};
+use super::keys::{self, Created, KeyView, Rotation};
 use super::people::team_of;
-use super::who::{Who, caller};
-use super::{Admin, member_keys};
+use super::who::{Action, Who, covers_models, is_owner_or_same};
+use super::{Admin, key_grants, member_keys};
 use crate::error::{AdminError, json};
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use axum::routing::{delete, get, post};
-use http::{HeaderMap, StatusCode};
-use ledger::model::ScopeKind;
+use http::StatusCode;
+use ledger::model::{Priority, ScopeKind};
 use serde_json::json as value;
-use std::sync::Arc;
-use store::identity::{
-    Actor, Caller, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role, RouteGroup,
-};
+use store::identity::{Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role};
 
-/// What people say of their own keys. All else is for those who lead the team.
-const SAID: [&str; 4] = ["name", "models", "tag", "expires_in_s"];
+/// The fields that users set on their own keys.
+const USER_FIELDS: [&str; 4] = ["name", "models", "tag", "expires_in_s"];
 
-pub(super) fn router() -> Router<Admin> {
-    Router::new()
-        .route("/api/v1/me/keys", get(list).post(create))
-        .route("/api/v1/me/keys/{key}/rotate", post(rotate))
-        .route("/api/v1/me/keys/{key}", delete(revoke))
-        .route("/api/v1/me/team", post(choose_team))
+pub(super) fn user_id(who: &Who) -> Result<[u8; 16], AdminError> {
+    who.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
 }
 
-/// Somebody who may change keys of their own.
-pub(super) struct Person {
-    pub(super) caller: Arc<Caller>,
-    pub(super) id: [u8; 16],
+/// Returns the user's keys, without those for sign-ins and tokens.
+async fn personal_keys(admin: &Admin, who: &Who) -> Result<Vec<Key>, AdminError> {
+    let page = ListPage { user: Some(user_id(who)?), ..ListPage::default() };
+    let keys = admin.identity.list_keys(false, page).await?;
+    Ok(keys.into_iter().filter(|key| !key.is_of_sign_in()).collect())
 }
 
-impl Person {
-    pub(super) async fn of(admin: &Admin, headers: &HeaderMap) -> Result<Self, AdminError> {
-        let caller = caller(admin, headers).await?;
-        let id = caller.user.filter(|_| caller.scopes.allows(RouteGroup::Own));
-        let problem = "sign in first, in the console or with `gateway login`: this key cannot make others";
-        let id = id.ok_or_else(|| AdminError::Forbidden(problem.to_owned()))?;
-        Ok(Self { caller, id })
-    }
-
-    /// With all rights, which only keys of their own are changed with.
-    fn who(&self) -> Who {
-        Who::of_own(Actor::user(&self.caller.key_name, &self.caller.key_prefix))
-    }
-
-    /// The keys that they have, without those that sign-ins and issuers made.
-    async fn keys(&self, admin: &Admin) -> Result<Vec<Key>, AdminError> {
-        let page = ListPage { user: Some(self.id), ..ListPage::default() };
-        let keys = admin.identity.list_keys(false, page).await?;
-        Ok(keys.into_iter().filter(|key| !key.is_of_sign_in()).collect())
-    }
-
-    async fn own(&self, admin: &Admin, named: &str) -> Result<Key, AdminError> {
-        let key = admin.identity.key(&KeyRef::parse(named)?).await?;
-        let may_more = key.caller.scopes.allows(RouteGroup::Admin) && !self.caller.scopes.allows(RouteGroup::Admin);
-        let is_own = key.caller.user == Some(self.id) && !key.is_of_sign_in() && !may_more;
-        is_own.then_some(key).ok_or_else(|| AdminError::NotFound("key of yours".to_owned()))
-    }
+/// Returns the team in which the caller's credential creates keys.
+async fn current_team(admin: &Admin, who: &Who) -> Result<Option<Owner>, AdminError> {
+    let credential = who.own_key()?;
+    team_of(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
 }
 
-async fn list(State(admin): State<Admin>, headers: HeaderMap) -> Result<Response, AdminError> {
-    let person = Person::of(&admin, &headers).await?;
-    let team = team_of(&admin, None, Some(person.id)).await?;
-    let keys: Vec<KeyView> = person.keys(&admin).await?.iter().map(KeyView::from).collect();
+pub(super) async fn list(State(admin): State<Admin>, who: Who) -> Result<Response, AdminError> {
+    let credential = who.own_key()?;
+    let team = current_team(&admin, &who).await?;
+    let keys = personal_keys(&admin, &who).await?;
+    let is_visible = |key: &&Key| credential.is_interactive_sign_in() || key.caller.team == credential.caller.team;
+    let keys: Vec<KeyView> = keys.iter().filter(is_visible).map(KeyView::from).collect();
     Ok(json(StatusCode::OK, &value!({ "keys": keys, "most": team.map_or(0, |team| team.members.most) })))
 }
 
-async fn create(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let person = Person::of(&admin, &head.headers).await?;
-    let mut fields = Fields::of_body(body).await?;
-    if let Some(other) = fields.names().find(|name| !SAID.contains(name)) {
+pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
+    let mut fields = Fields::of_body(request.into_body()).await?;
+    if let Some(other) = fields.names().find(|name| !USER_FIELDS.contains(name)) {
         return Err(AdminError::invalid(other, "is set by whoever leads your team"));
     }
     let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is missing"))?;
-    let mut change = keys::change(&admin, &person.who(), None, &mut fields).await?;
+    let mut change = keys::change(&admin, &who, None, &mut fields).await?;
     fields.done()?;
-    let team = team_of(&admin, None, Some(person.id)).await?;
+    let team = current_team(&admin, &who).await?;
     let team = team.ok_or_else(|| AdminError::Forbidden("you are in no team: an admin gives you one".to_owned()))?;
-    let (had, most) = (person.keys(&admin).await?.len() as u64, team.members.most);
+    let had = personal_keys(&admin, &who).await?.len() as u64;
+    let most = team.members.most;
     if had >= most {
         let problem = match most {
             0 => format!("keys of {} are made by whoever leads it", team.name),
@@ -94,68 +66,118 @@ async fn create(State(admin): State<Admin>, request: Request) -> Result<Response
     member_keys::given(&mut change, &team.members);
     member_keys::within(&admin, &team, &change)?;
     let mut new = NewKey::named(&name);
-    new.user = Some(person.id);
     keys::fill(&admin, &mut new, change);
-    let (key, secret) = admin.identity.create_key(&new, None, &person.who().actor).await?;
-    if person.keys(&admin).await?.len() as u64 > most {
-        // Several were made at once. Nobody has seen this secret.
-        admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &person.who().actor).await?;
+    new.delegation = key_grants::for_new_key(&admin, &who, true);
+    inherit_restrictions(&mut new, who.own_key()?)?;
+    let (key, secret) = admin.identity.create_key(&new, None, &who.actor).await?;
+    if let Err(error) = activate(&admin, &who, &key, &team).await {
+        // The secret was never returned.
+        admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &who.actor).await?;
+        return Err(error);
+    }
+    Ok(json(StatusCode::CREATED, &Created { key: secret.expose(), view: KeyView::from(&key) }))
+}
+
+/// Gives a new key the user, team, models and networks of the credential that creates it.
+fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminError> {
+    let allowed = &credential.caller.models;
+    if new.models.is_empty() {
+        new.models = allowed.iter().map(str::to_owned).collect();
+    }
+    if !covers_models(allowed, &new.models) {
+        let models = allowed.iter().collect::<Vec<_>>().join(", ");
+        return Err(AdminError::Forbidden(format!(
+            "The key you are using is limited to {models}. Choose from these models."
+        )));
+    }
+    new.user = credential.caller.user;
+    new.team = credential.own_team;
+    new.allowed_ips = credential.allowed_ips.clone();
+    Ok(())
+}
+
+/// Completes the checks that must see the new key, because several requests can create keys concurrently.
+async fn activate(admin: &Admin, who: &Who, key: &Key, team: &Owner) -> Result<(), AdminError> {
+    let most = team.members.most;
+    if personal_keys(admin, who).await?.len() as u64 > most {
         return Err(AdminError::Forbidden(format!(
             "{} lets each member have {most} keys: make one at a time",
             team.name
         )));
     }
-    Ok(json(StatusCode::CREATED, &Created { key: secret.expose(), view: KeyView::from(&key) }))
+    allowance::carry_over(admin, who, key).await
 }
 
-async fn rotate(
+pub(super) async fn rotate(
     State(admin): State<Admin>,
+    who: Who,
     PathName(which): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let person = Person::of(&admin, request.headers()).await?;
-    let key = person.own(&admin, &which).await?;
-    keys::rotate(State(admin), person.who(), PathName(hex::encode(key.caller.key_id)), request).await
+    let key = admin.identity.key(&KeyRef::parse(&which)?).await?;
+    let default_priority = Priority(admin.default_priority);
+    who.authorize(Action::RotateOwnKey(&key, default_priority))?;
+    let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), request).await?;
+    if let Some(response) = keys::done(&admin, rotation.once.as_ref()).await? {
+        return Ok(response);
+    }
+    let credential = who.own_key()?;
+    if !is_owner_or_same(credential, &key) {
+        let restricted = key.delegation.restricted_to(who.role, default_priority);
+        let team_fixed = restricted.team_fixed || credential.has_fixed_team();
+        let delegation = Delegation { creator: key.delegation.creator, team_fixed, ..restricted };
+        key_grants::restrict(&admin, &who, &key, delegation, credential.own_team).await?;
+    }
+    keys::rotate_secret(&admin, &who, &key, rotation).await
 }
 
-async fn revoke(
+pub(super) async fn revoke(
     State(admin): State<Admin>,
+    who: Who,
     PathName(which): PathName,
-    headers: HeaderMap,
 ) -> Result<Response, AdminError> {
-    let person = Person::of(&admin, &headers).await?;
-    let key = person.own(&admin, &which).await?;
-    keys::revoke(State(admin), person.who(), PathName(hex::encode(key.caller.key_id))).await
+    let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&which)?).await?;
+    who.authorize(Action::RevokeOwnKey(&key))?;
+    keys::revoke_everywhere(&admin, who, key.caller.key_id, key.caller.expires_at, &hashes).await
 }
 
-/// Chooses which of several teams pays for what somebody asks.
-async fn choose_team(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
-    let (head, body) = request.into_parts();
-    let person = Person::of(&admin, &head.headers).await?;
-    let mut fields = Fields::of_body(body).await?;
+/// Chooses which of a user's teams pays for the user's requests.
+pub(super) async fn choose_team(
+    State(admin): State<Admin>,
+    who: Who,
+    request: Request,
+) -> Result<Response, AdminError> {
+    let mut fields = Fields::of_body(request.into_body()).await?;
     let named = fields.text("team")?.ok_or_else(|| AdminError::invalid("team", "is missing"))?;
     fields.done()?;
-    let teams = admin.identity.teams_of(person.id).await?;
+    who.authorize(Action::ChooseTeam)?;
+    let user = user_id(&who)?;
+    let teams = admin.identity.teams_of(user).await?;
     let Some((id, name)) = teams.iter().find(|(id, name)| *name == named || hex::encode(id) == named) else {
         let names: Vec<&str> = teams.iter().map(|(_, name)| name.as_str()).collect();
         return Err(AdminError::invalid("team", format!("must be one of yours: {}", names.join(", "))));
     };
-    if person.caller.team != Some(*id) {
-        if person.caller.role == Some(Role::TeamLead) {
+    let credential = &who.own_key()?.caller;
+    if credential.team != Some(*id) {
+        if credential.role == Some(Role::TeamLead) {
             let problem =
                 "you lead your team, and stay in it: the header X-Tokligence-Team has another one pay for a request";
             return Err(AdminError::Forbidden(problem.to_owned()));
         }
         let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(*id)).await?;
-        for key in person.keys(&admin).await?.iter().filter(|key| key.own_team.is_none()) {
+        // The new team limits bounded keys automatically. A grant from an admin or an earlier release must not move to it.
+        for key in personal_keys(&admin, &who).await?.iter().filter(|key| !key.has_fixed_team()) {
             let models = Some(key.caller.models.iter().map(str::to_owned).collect());
-            member_keys::within(&admin, &team, &KeyChange { models, ..KeyChange::default() }).map_err(|why| {
-                AdminError::Forbidden(format!("end your key {} first, since {why}", key.caller.key_name))
-            })?;
+            let has_old_priority = key.delegation.creator.is_none() && key.delegation.fallback_priority.is_none();
+            let ceiling = has_old_priority.then_some(key.caller.ceiling);
+            member_keys::within(&admin, &team, &KeyChange { models, ceiling, ..KeyChange::default() }).map_err(
+                |why| AdminError::Forbidden(format!("end your key {} first, since {why}", key.caller.key_name)),
+            )?;
         }
     }
-    let change = OwnerChange { keeps_teams: true, team: Some(Some(*id)), ..OwnerChange::default() };
-    let of = OwnerRef::Id(person.id);
-    let changed: Owner = admin.identity.update_owner(ScopeKind::User, &of, &change, &person.who().actor).await?;
+    // A concurrent change of the user's role or teams must not be overwritten.
+    let version = Some(credential.versions[1]);
+    let change = OwnerChange { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerChange::default() };
+    let changed = admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user), &change, &who.actor).await?;
     Ok(json(StatusCode::OK, &value!({ "user": changed.name, "team": name })))
 }

@@ -5,13 +5,13 @@ mod leaving;
 mod sync;
 
 pub(super) use import::import_users;
-pub(super) use leaving::{forget, keys_of};
+pub(super) use leaving::{forget, keys_of, unlink};
 pub(super) use sync::sync;
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path, version};
-use super::who::Who;
-use super::{quotas, time_rules};
+use super::who::{Action, Who};
+use super::{permissions, quotas, time_rules};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -19,6 +19,7 @@ use base::clock::wall_us;
 use http::StatusCode;
 use ledger::model::{Credential, Priority, ScopeKind};
 use serde_json::{Value, json as value};
+use store::config::AllowedIps;
 use store::identity::{
     LIMITS, Limits, ListPage, MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef, PAGE, Role,
     StoreError, parse_id,
@@ -84,6 +85,7 @@ async fn new_owner(admin: &Admin, who: &Who, kind: ScopeKind, fields: &mut Field
         suspended_at: fields.flag("suspended")?.then(wall_us),
         members: members.over(MemberKeys::default()),
         regions: regions(admin, fields, kind)?.unwrap_or_default(),
+        allowed_ips: allowed_ips(admin, fields, kind)?.unwrap_or_default(),
     };
     if new.role != Role::GatewayUser {
         may_give(admin, who, new.role)?;
@@ -93,7 +95,7 @@ async fn new_owner(admin: &Admin, who: &Who, kind: ScopeKind, fields: &mut Field
 
 /// Roles that the first releases do not know need a group in which all nodes do.
 fn may_give(admin: &Admin, who: &Who, role: Role) -> Result<(), AdminError> {
-    who.may_give(role)?;
+    who.authorize(Action::GrantRole(role))?;
     match role {
         Role::GatewayUser | Role::GatewayAdmin | Role::RootAdmin => Ok(()),
         _ => admin.needs_upgrade("roles for one team, auditors and finance"),
@@ -124,6 +126,11 @@ fn regions(admin: &Admin, fields: &mut Fields, kind: ScopeKind) -> Result<Option
         admin.needs_upgrade("regions of teams")?;
     }
     Ok(Some(regions))
+}
+
+/// Reads a team's IP allow-list. A user gets one through a profile.
+fn allowed_ips(admin: &Admin, fields: &mut Fields, kind: ScopeKind) -> Result<Option<AllowedIps>, AdminError> {
+    if kind == ScopeKind::Team { admin.read_allowed_ips(fields) } else { Ok(None) }
 }
 
 /// What a request says of a user, and no request of a team.
@@ -188,7 +195,7 @@ pub(super) async fn update<K: OwnerKind>(
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
     let now = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await?;
-    who.may_change_owner(&now)?;
+    let ties = permissions::change_owner(&admin, &who, &now).await?;
     let name = fields.text("name")?;
     let Person { email, role, team } = Person::read(&admin, K::KIND, &mut fields).await?;
     let (limits, version) = (fields.limits()?, version(&mut fields, &head.headers)?);
@@ -197,6 +204,9 @@ pub(super) async fn update<K: OwnerKind>(
     let (members, regions) = (members(&mut fields, K::KIND)?, regions(&admin, &mut fields, K::KIND)?);
     if let Some(team) = team {
         who.sees(team)?;
+    }
+    if email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != now.email) {
+        who.authorize(Action::ChangeEmail(&now, &ties))?;
     }
     let change = OwnerChange {
         name,
@@ -210,6 +220,7 @@ pub(super) async fn update<K: OwnerKind>(
         suspended,
         members,
         regions,
+        allowed_ips: allowed_ips(&admin, &mut fields, K::KIND)?,
         version,
     };
     let keep = fields.flag("keep")?;
@@ -217,6 +228,8 @@ pub(super) async fn update<K: OwnerKind>(
     if let Some(role) = change.role.filter(|role| *role != now.role) {
         may_give(&admin, &who, role)?;
     }
+    time_rules::check_keep(&who, keep)?;
+    permissions::change_team_access(&admin, &who, &now, &change).await?;
     let changed = admin.identity.update_owner(K::KIND, &OwnerRef::Id(now.scope.id), &change, &who.actor).await?;
     time_rules::hold(&admin, changed.scope, &change.limits, false, keep, &who).await?;
     Ok(json(StatusCode::OK, &shown(&changed)))
@@ -231,7 +244,8 @@ pub(super) async fn remove<K: OwnerKind>(
         who.root("only a root_admin removes a team, with all of its keys")?;
     }
     let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await?;
-    who.may_change_owner(&owner)?;
+    permissions::change_owner(&admin, &who, &owner).await?;
+    who.authorize(Action::RemoveUser(&owner))?;
     admin.keys.revoke(vec![Credential::Scope(owner.scope)], None).await?;
     admin.identity.drop_revoked();
     admin.identity.remove_owner(&owner, &who.actor).await?;
@@ -272,7 +286,7 @@ fn scope_by_id(noted: &str) -> Option<ledger::model::Scope> {
 /// The id of a user that a field names.
 pub(super) async fn user_id(admin: &Admin, who: &Who, named: &str) -> Result<[u8; 16], AdminError> {
     let user = named_owner(admin, ScopeKind::User, named).await?;
-    who.may_change_owner(&user).map(|()| user.scope.id)
+    who.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
 }
 
 /// The id of a team that a field names.
@@ -341,9 +355,11 @@ fn shown(owner: &Owner) -> Value {
         shown["member_priority"] = priority.map(|priority| priority.0).into();
         shown["member_keys"] = (*most).into();
         shown["regions"] = owner.regions.clone().into();
+        shown["allowed_ips"] = owner.allowed_ips.to_strings().into();
     }
     if owner.scope.kind == ScopeKind::User {
         shown["email"] = owner.email.as_deref().into();
+        shown["linked"] = owner.is_linked.into();
         shown["role"] = owner.role.as_str().into();
         shown["team_id"] = owner.team.map(hex::encode).into();
         shown["team"] = owner.team_name.as_deref().into();

@@ -23,8 +23,15 @@ pub(super) async fn set(
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     let limits = fields.limits()?;
+    let allowed_ips = admin.read_allowed_ips(&mut fields)?;
     fields.done()?;
-    admin.identity.set_profile(&name, &limits, &who.actor).await?;
+    if let Some(list) = &allowed_ips {
+        let current = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
+        if current.is_some_and(|profile| profile.allowed_ips != *list) {
+            super::permissions::change_profile_access(&admin, &who, &name).await?;
+        }
+    }
+    admin.identity.set_profile(&name, &limits, allowed_ips.as_ref(), &who.actor).await?;
     let profiles = admin.identity.profiles().await?;
     let found = profiles.iter().find(|profile| profile.name == name);
     found.map(|profile| json(StatusCode::OK, &shown(profile))).ok_or_else(|| AdminError::NotFound("profile".to_owned()))
@@ -43,6 +50,7 @@ fn shown(profile: &Profile) -> Value {
     let mut shown = serde_json::to_value(profile.limits).expect("limits are plain numbers");
     let [keys, users, teams] = profile.had_by;
     shown["name"] = profile.name.as_str().into();
+    shown["allowed_ips"] = profile.allowed_ips.to_strings().into();
     shown["version"] = profile.version.into();
     shown["had_by"] = value!({ "keys": keys, "users": users, "teams": teams });
     shown

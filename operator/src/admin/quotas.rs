@@ -5,8 +5,8 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path, version};
-use super::time_rules;
 use super::who::Who;
+use super::{permissions, time_rules};
 use crate::error::{AdminError, json};
 use crate::pace::spent_in_us;
 use crate::quotas::QuotaUse;
@@ -97,6 +97,7 @@ pub(super) async fn set(
     let (limits, models) = (fields.limits()?, fields.texts("models")?);
     let (version, keep) = (version(&mut fields, &head.headers)?, fields.flag("keep")?);
     fields.done()?;
+    time_rules::check_keep(&who, keep)?;
     if !limits.is_of_quotas() {
         return Err(AdminError::invalid("body", "may set quotas only; other limits are the key's, user's or team's"));
     }
@@ -196,7 +197,9 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> R
     let (id, name, limits, model_quotas, version, team) = match kind {
         ScopeKind::Key => {
             let key = admin.identity.key(&KeyRef::parse(name)?).await?;
-            changer.map_or(Ok(()), |who| who.may_change_key(&key))?;
+            if let Some(who) = changer {
+                permissions::change_key(admin, who, &key).await?;
+            }
             (
                 key.caller.key_id,
                 key.caller.key_name.to_string(),
@@ -208,7 +211,9 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> R
         }
         ScopeKind::User | ScopeKind::Team => {
             let owner = admin.identity.owner(kind, &OwnerRef::parse(name)).await?;
-            changer.map_or(Ok(()), |who| who.may_change_owner(&owner))?;
+            if let Some(who) = changer {
+                permissions::change_owner(admin, who, &owner).await?;
+            }
             let team = if kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team };
             (owner.scope.id, owner.name, owner.limits, owner.model_quotas, owner.version, team)
         }

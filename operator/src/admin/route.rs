@@ -1,9 +1,12 @@
-//! What the table says of one admin route: what it takes, who may use it, and how a change by it is noted.
+//! One row of the route table: the route's inputs, its access rule, and how its changes are audited.
 
 use super::Admin;
 use super::audit::Act;
 use axum::routing::MethodRouter;
 use store::identity::{LIMITS, Role};
+
+/// The prefix of the admin routes.
+pub(super) const ROOT: &str = "/api/v1/admin";
 
 /// What a field or a parameter takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,12 +22,29 @@ pub(super) enum Kind {
 
 type Fields = Vec<(&'static str, Kind)>;
 
+/// The credential that a route requires.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    /// No credential.
+    Public,
+    /// Any valid key or token. The handler returns only what the caller can see.
+    AnyKey,
+    /// A sign-in, or a user's key with the scope `own`.
+    OwnScope,
+    /// An interactive sign-in.
+    SignIn,
+    /// A credential with the scope `admin` and one of these roles.
+    Roles(Vec<Role>),
+}
+
 /// A route.
 pub(super) struct Route {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
     pub(super) summary: &'static str,
     pub(super) role: Role,
+    /// The rule of a route outside the admin API, whose path is absolute.
+    user_access: Option<Access>,
     /// Who may beside admins of that role.
     also: &'static [Role],
     pub(super) query: Fields,
@@ -58,6 +78,7 @@ pub(super) fn route(
         path,
         summary,
         role,
+        user_access: None,
         also: &[],
         query: Vec::new(),
         body: Vec::new(),
@@ -67,7 +88,28 @@ pub(super) fn route(
     }
 }
 
+/// Returns a route outside the admin API. Its handler audits its own changes.
+pub(super) fn user_route(
+    access: Access,
+    method: &'static str,
+    path: &'static str,
+    summary: &'static str,
+    handler: MethodRouter<Admin>,
+) -> Route {
+    Route { user_access: Some(access), ..route(method, path, summary, handler).noted() }
+}
+
 impl Route {
+    /// Returns the route's access rule.
+    pub(super) fn access(&self) -> Access {
+        self.user_access.clone().unwrap_or_else(|| Access::Roles(self.may()))
+    }
+
+    /// Returns the route's absolute path.
+    pub(super) fn full_path(&self) -> String {
+        if self.user_access.is_some() { self.path.to_owned() } else { format!("{ROOT}{}", self.path) }
+    }
+
     pub(super) fn root(self) -> Self {
         Self { role: Role::RootAdmin, ..self }
     }

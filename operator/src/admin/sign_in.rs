@@ -2,27 +2,28 @@
 //! issuer gave needs nothing else.
 
 use super::Admin;
+use super::authentication::bearer;
 use super::fields::Fields;
 use crate::error::{AdminError, json};
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use axum::routing::get;
+use base::clock::agreed_us;
 use engine::issuers::NotSignedIn;
 use http::StatusCode;
 use serde_json::json as value;
-use store::identity::StoreError;
+use std::time::Duration;
+use store::identity::{ConsoleSession, KeyHash, OutsideChange, RouteGroup, SignInSecret, Verdicts};
 use store::written::moment;
 
-pub(super) fn router() -> Router<Admin> {
-    Router::new().route("/api/v1/sign-in", get(begun).post(signed_in))
-}
+const DAY_US: u64 = 86_400_000_000;
+/// The pause before a sign-out retries the database.
+const RETRY: Duration = Duration::from_secs(1);
 
-async fn begun(State(admin): State<Admin>) -> Response {
+pub(super) async fn begun(State(admin): State<Admin>) -> Response {
     json(StatusCode::OK, &value!({ "issuers": admin.issuers.begun().await }))
 }
 
-async fn signed_in(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+pub(super) async fn signed_in(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     let mut text = |name: &str| -> Result<String, AdminError> {
         fields.text(name)?.ok_or_else(|| AdminError::invalid(name, "is missing"))
@@ -36,11 +37,10 @@ async fn signed_in(State(admin): State<Admin>, request: Request) -> Result<Respo
         NotSignedIn::Unknown(_) => AdminError::invalid("issuer", error.to_string()),
         NotSignedIn::Refused { .. } => AdminError::Forbidden(error.to_string()),
     })?;
-    let let_in = admin.identity.sign_in(&done.vouched, done.ends_at, done.counts_until).await;
-    let (person, secret) = let_in.map_err(|error| match error {
-        StoreError::Invalid { field: "sign_in", problem } => AdminError::Forbidden(problem),
-        other => other.into(),
-    })?;
+    let is_upgraded = done.key_expiry.0.is_none() && admin.identity.is_upgraded_install().await?;
+    let days = Some(done.key_expiry.days(is_upgraded)).filter(|days| *days > 0);
+    let keys_expire_at = days.map(|days| agreed_us().saturating_add(days.saturating_mul(DAY_US)).max(done.ends_at));
+    let (person, secret) = admin.identity.sign_in(&done.vouched, done.ends_at, keys_expire_at).await?;
     let teams: Vec<String> =
         admin.identity.teams_of(person.scope.id).await?.into_iter().map(|(_, name)| name).collect();
     let shown = value!({
@@ -48,4 +48,72 @@ async fn signed_in(State(admin): State<Admin>, request: Request) -> Result<Respo
         "ends_at": moment(done.ends_at), "teams": teams,
     });
     Ok(json(StatusCode::CREATED, &shown))
+}
+
+/// Revokes the presented sign-in on all nodes, with the device logins that it approved. From the console, also revokes the session's cookie.
+///
+/// The secret itself is the only authorization, so a suspended user can sign out too. An API key is never revoked here.
+pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+    let (head, _) = request.into_parts();
+    let secret = bearer(&head.headers).ok_or(AdminError::Unauthorized)?;
+    let hash = KeyHash::of(secret);
+    let session = head.extensions.get::<ConsoleSession>();
+    if let Some(session) = session {
+        if admin.keys.is_revoked(&session.hash.0, &[]) {
+            return Ok(json(StatusCode::OK, &value!({ "signed_out": true, "device_logins": "none" })));
+        }
+        admin.keys.sign_out(&[session.hash], session.expires_at).await?;
+    }
+    let not_a_sign_in =
+        || AdminError::invalid("Authorization", "is not a sign-in. To revoke an API key, use `gateway key revoke`");
+    let programs = match revoke_sign_in(&admin, hash).await {
+        Ok(true) => "revoked",
+        Ok(false) if session.is_some() => "none",
+        Ok(false) => return Err(not_a_sign_in()),
+        Err(AdminError::Unavailable(_)) if admin.identity.database_is_down() => {
+            // Only the cookie holds a console sign-in's secret, and it can hold an API key instead.
+            if session.is_none() {
+                let caller = admin
+                    .identity
+                    .lookup(secret)
+                    .await
+                    .map_err(|_| AdminError::Unavailable("the database".to_owned()))?;
+                let expires_at = caller.expires_at.filter(|_| caller.scopes.allows(RouteGroup::Own));
+                admin
+                    .keys
+                    .revoke(vec![ledger::model::Credential::Hash(hash.0)], Some(expires_at.ok_or_else(not_a_sign_in)?))
+                    .await?;
+                admin.identity.drop_revoked();
+            }
+            tokio::spawn(async move {
+                while revoke_sign_in(&admin, hash).await.is_err() {
+                    tokio::time::sleep(RETRY).await;
+                }
+            });
+            "pending"
+        }
+        Err(error) => return Err(error),
+    };
+    Ok(json(StatusCode::OK, &value!({ "signed_out": true, "device_logins": programs })))
+}
+
+/// Revokes the sign-in that has this secret, and its device logins. Returns false if no sign-in has it.
+async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError> {
+    let Some(SignInSecret { user, actor, expires_at }) = admin.identity.sign_in_secret(&hash).await? else {
+        return Ok(false);
+    };
+    let mut secrets = admin.identity.cancel_device_logins(user, expires_at).await?;
+    secrets.push(hash);
+    secrets.retain(|secret| !admin.keys.is_revoked(&secret.0, &[]));
+    if !secrets.is_empty() && expires_at > agreed_us() {
+        admin.keys.sign_out(&secrets, expires_at).await?;
+        admin.identity.drop_revoked();
+        let target_name = format!("user:{}", hex::encode(user));
+        let action = "user.sign_out".to_owned();
+        admin
+            .identity
+            .note(OutsideChange { actor, action, target_kind: "user", target_name, detail: value!({}) })
+            .await;
+    }
+    Ok(true)
 }

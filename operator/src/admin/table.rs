@@ -1,28 +1,21 @@
-//! Every admin route in one table: the router and the OpenAPI document are made of it.
+//! The admin API's part of the route table. The OpenAPI document is generated from it, and [`super::all_routes`] adds the other routes.
 
-use super::audit::audited;
 use super::people::{Teams, Users};
 use super::route::{Kind, Route, route};
-use super::who::require;
 use super::{
-    Admin, advice, alerts, batches, bills, caches, cluster, config, corrections, damage, database, doctor, events,
-    extras, firewall, firewall_stats, keys, marketplace, models, openapi, people, pools, preview, price_import,
-    price_updates, prices, profiles, quotas, replicas, routing, sessions, spent_elsewhere, target_keys, time_rules,
-    usage, why,
+    advice, alerts, batches, bills, caches, cluster, config, corrections, damage, database, doctor, events, extras,
+    firewall, firewall_stats, keys, marketplace, models, people, pools, preview, price_import, price_updates, prices,
+    profiles, quotas, replicas, routing, sessions, spent_elsewhere, target_keys, time_rules, usage, why,
 };
-use axum::Router;
-use axum::middleware::from_fn_with_state;
 use axum::routing::{delete, get, patch, post, put};
 use ledger::model::QuotaKind;
 use store::identity::quota_name;
 
-/// Where the admin routes are.
-pub(super) const ROOT: &str = "/api/v1/admin";
-
 /// The table.
 pub(super) fn routes() -> Vec<Route> {
     use Kind::{Flag, Objects, Signed, Table, Text, Texts, Whole};
-    const KEY: [(&str, Kind); 15] = [
+    const KEY: [(&str, Kind); 16] = [
+        ("allowed_ips", Texts),
         ("name", Text),
         ("people_by", Text),
         ("people_profile", Text),
@@ -114,7 +107,8 @@ pub(super) fn routes() -> Vec<Route> {
         ("profile", Text),
         ("suspended", Flag),
     ];
-    const TEAM: [(&str, Kind); 9] = [
+    const TEAM: [(&str, Kind); 10] = [
+        ("allowed_ips", Texts),
         ("name", Text),
         ("tag", Text),
         ("profile", Text),
@@ -180,6 +174,9 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .root()
         .noted(),
+        route("post", "/users/{user}/unlink", "unlink a user from its identity provider account", post(people::unlink))
+            .root()
+            .noted(),
         route("get", "/teams", "list teams", get(people::list::<Teams>)).lead_and_money().query(&[
             ("after", Text),
             ("find", Text),
@@ -225,6 +222,7 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .lead(),
         route("put", "/profiles/{profile}", "set a profile, and the limits of all who have it", put(profiles::set))
+            .body(&[("allowed_ips", Texts)])
             .limits()
             .noted(),
         route("delete", "/profiles/{profile}", "remove a profile that nobody has", delete(profiles::remove)).noted(),
@@ -558,18 +556,4 @@ pub(super) fn routes() -> Vec<Route> {
             .root()
             .note("cluster.transfer"),
     ]
-}
-
-/// The routes as a router.
-pub(super) fn router(admin: &Admin) -> Router<Admin> {
-    let table = Router::new().route("/api/v1/openapi.json", get(openapi::shown));
-    routes().into_iter().fold(table, |table, route| {
-        let roles = route.may();
-        let handler = match route.act(admin) {
-            Some(act) => route.handler.route_layer(from_fn_with_state(act, audited)),
-            None => route.handler,
-        };
-        let handler = handler.route_layer(from_fn_with_state(roles, require));
-        table.route(&format!("{ROOT}{}", route.path), handler)
-    })
 }

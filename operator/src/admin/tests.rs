@@ -1,6 +1,7 @@
 //! The admin routes, called as HTTP calls them.
 
 use super::*;
+use axum::Router;
 use axum::body::Body;
 use engine::admission::{Admission, Options};
 use engine::marketplace::Marketplace;

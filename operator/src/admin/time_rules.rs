@@ -2,7 +2,7 @@
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::Who;
+use super::who::{Action, Who};
 use crate::error::{AdminError, json};
 use crate::time_rule_views::{HeldLimits, TimeRuleEdit};
 use axum::extract::{Request, State};
@@ -59,6 +59,11 @@ pub(super) async fn remove(
     Ok(json(StatusCode::OK, &view))
 }
 
+/// Rejects `keep` from a caller who cannot override schedules.
+pub(super) fn check_keep(who: &Who, keep: bool) -> Result<(), AdminError> {
+    if keep { who.authorize(Action::OverrideSchedule) } else { Ok(()) }
+}
+
 /// Limits were set by hand: rules by time that are in force leave them, until the next edge or for as long as they are kept.
 pub(super) async fn hold(
     admin: &Admin,
@@ -68,6 +73,10 @@ pub(super) async fn hold(
     keep: bool,
     who: &Who,
 ) -> Result<(), AdminError> {
+    if who.authorize(Action::OverrideSchedule).is_err() {
+        // A lead's limits apply outside the hours of an admin's schedule.
+        return Ok(());
+    }
     let kinds = limits.by_time().into_iter().chain(priority.then_some(TimedKind::Priority)).collect();
     admin.time_rules.hold(HeldLimits { scope, kinds, keep }, &who.actor.to_string()).await
 }

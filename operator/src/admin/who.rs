@@ -1,100 +1,230 @@
-//! Who makes an admin request, and what their role lets them do.
+//! Decides what the caller of an operator route can do. [`Who::authorize`] is the only function that grants an action.
 
-use super::Admin;
+use super::route::Access;
 use crate::error::AdminError;
-use axum::extract::{FromRequestParts, Request, State};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
-use engine::Arrival;
-use http::HeaderMap;
-use http::header::AUTHORIZATION;
-use http::request::Parts;
-use ledger::model::ScopeKind;
+use ledger::model::{Priority, ScopeKind};
 use std::sync::Arc;
-use store::identity::{Actor, Caller, Key, LookupError, Once, Owner, Role, RouteGroup};
+use store::identity::{Actor, Caller, Key, ModelPatterns, Once, Owner, Role, RouteGroup, UserTies};
 
 const ONCE_CHARS_MAX: usize = 255;
 
-/// An admin, a team's lead, or somebody who only looks.
+/// An authenticated caller, with the role that it has on the current route.
 #[derive(Clone, Debug)]
 pub(super) struct Who {
-    role: Role,
+    /// `GatewayUser` if the credential does not open the admin routes.
+    pub(super) role: Role,
     pub(super) actor: Actor,
-    /// The team that a lead leads, beyond which it sees nothing; `Some(None)` for a lead without one.
-    within: Option<Option<[u8; 16]>>,
+    /// The caller's credential. The configured admin key has none.
+    pub(super) caller: Option<Arc<Caller>>,
+    /// The stored key of that credential, on routes where users manage their own keys.
+    pub(super) key: Option<Arc<Key>>,
+}
+
+/// An action that needs authorization.
+#[derive(Clone, Copy)]
+pub(super) enum Action<'a> {
+    /// Call a route with this rule.
+    Call(&'a Access),
+    /// Do something that only a root admin can do. The message explains the rejection.
+    RootOnly(&'a str),
+    /// Read or use an object of this team, or of no team.
+    View(Option<[u8; 16]>),
+    /// Create a key for a user.
+    IssueKeyFor(&'a Owner),
+    /// Change a user or a team.
+    ChangeOwner(&'a Owner, &'a UserTies),
+    /// Change a user's email address, which decides who can sign in as that user.
+    ChangeEmail(&'a Owner, &'a UserTies),
+    /// Remove a user.
+    RemoveUser(&'a Owner),
+    /// Give a user this role.
+    GrantRole(Role),
+    /// Give a key this scope. The role is the role of the key's user.
+    GrantScope(RouteGroup, Option<Role>),
+    /// Change or revoke a key.
+    ChangeKey(&'a Caller),
+    /// Change or revoke the key that holds a user's sign-ins or tokens.
+    ChangeSignInKey(&'a UserTies),
+    /// Revoke a key, in addition to [`Action::ChangeKey`].
+    RevokeKey(&'a Key),
+    /// Receive a key's secret, or give the key to another user. The priority applies in teams without a member priority.
+    ReissueKey(&'a Key, Priority),
+    /// Keep a limit in effect against an admin's schedule.
+    OverrideSchedule,
+    /// Revoke one of the caller's own keys.
+    RevokeOwnKey(&'a Key),
+    /// Rotate one of the caller's own keys. The priority applies in teams without a member priority.
+    RotateOwnKey(&'a Key, Priority),
+    /// Choose the team that pays for the caller's user.
+    ChooseTeam,
+}
+
+/// Allows an action if the condition holds, and rejects it with this message otherwise.
+fn require(is_allowed: bool, message: &str) -> Result<(), AdminError> {
+    if is_allowed { Ok(()) } else { Err(AdminError::Forbidden(message.to_owned())) }
 }
 
 impl Who {
-    /// Somebody who may do everything with what is their own: that it is, was seen before.
-    pub(super) fn of_own(actor: Actor) -> Self {
-        Self { role: Role::RootAdmin, actor, within: None }
-    }
-
-    /// Fails for those who may not manage admins.
-    pub(super) fn root(&self, what: &str) -> Result<(), AdminError> {
-        if self.role == Role::RootAdmin { Ok(()) } else { Err(AdminError::Forbidden(what.to_owned())) }
-    }
-
-    /// The team whose people and keys are all that somebody sees; none for those who see everybody's.
-    pub(super) fn team(&self) -> Result<Option<[u8; 16]>, AdminError> {
-        match self.within {
-            None => Ok(None),
-            Some(Some(team)) => Ok(Some(team)),
-            Some(None) => Err(AdminError::Forbidden("you lead the team that you are in, and are in none".to_owned())),
+    /// Returns `Ok` if the caller can perform the action.
+    pub(super) fn authorize(&self, action: Action<'_>) -> Result<(), AdminError> {
+        let is_lead = self.role == Role::TeamLead;
+        match action {
+            Action::Call(access) => self.check_route(access),
+            Action::RootOnly(message) => require(self.role == Role::RootAdmin, message),
+            Action::View(team) => {
+                require(self.team()?.is_none_or(|own| Some(own) == team), "this is not of the team that you lead")
+            }
+            Action::IssueKeyFor(owner) => self.check_owner(owner),
+            Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_ties(ties)),
+            Action::ChangeEmail(user, ties) => {
+                let is_leads_address = user.email.is_none() || user.email_set_by == Some(Role::TeamLead);
+                let is_unclaimed = !user.is_linked && user.role == Role::GatewayUser && !ties.has_admin_keys;
+                let message = "Only an admin can change the email address of a user who has signed in, has a role, or was set up by an admin.";
+                require(!is_lead || is_leads_address && is_unclaimed, message)
+            }
+            Action::RemoveUser(user) => require(
+                !is_lead || !user.admin_settings.has_suspension(),
+                "An admin suspended this user. Ask an admin to remove the user.",
+            ),
+            Action::GrantRole(role) => require(
+                self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && !role.is_admin(),
+                "only a root_admin makes admins, and no lead gives roles",
+            ),
+            Action::GrantScope(RouteGroup::Admin, owner) => {
+                let is_lesser_role = matches!(owner, Some(Role::TeamLead | Role::Auditor | Role::Finance));
+                let is_allowed = self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && is_lesser_role;
+                require(is_allowed, "only a root_admin gives the scope admin")
+            }
+            Action::GrantScope(RouteGroup::Own, _) => require(
+                self.role.is_admin(),
+                "Only an admin can give the scope `own`, because it lets a key manage its user's other keys.",
+            ),
+            Action::GrantScope(..) => Ok(()),
+            Action::ChangeKey(key) => self.check_key(key),
+            Action::ChangeSignInKey(ties) => self.check_ties(ties),
+            // The user's next sign-in would create the key again, without the admin's restrictions.
+            Action::RevokeKey(key) => require(
+                !is_lead || !key.is_of_sign_in() || key.admin_settings.is_empty(),
+                "An admin set restrictions on this sign-in key. Suspend it, or ask an admin to revoke it.",
+            ),
+            Action::ReissueKey(key, default_priority) => {
+                let acts_as_user = key.caller.scopes.allows(RouteGroup::Own);
+                let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
+                let message = "This key has models, a priority, a scope or a user that you cannot grant. Ask an admin to rotate or reassign it.";
+                require(!is_lead || is_within_team, message)
+            }
+            Action::OverrideSchedule => {
+                require(self.role.is_admin(), "Only an admin can override a schedule with `keep`.")
+            }
+            Action::RevokeOwnKey(key) => self.check_own_key(key),
+            Action::RotateOwnKey(key, default_priority) => {
+                self.check_own_key(key)?;
+                let own = self.own_key()?;
+                let message = "That key has rights that the key you are using lacks. Sign in to rotate it.";
+                require(is_owner_or_same(own, key) || is_within(key, own, default_priority), message)
+            }
+            Action::ChooseTeam => require(
+                !self.own_key()?.has_fixed_team(),
+                "The key you are using belongs to one team. Sign in to choose another team.",
+            ),
         }
     }
 
-    /// Fails for a lead where something belongs to another team, or to none.
-    pub(super) fn sees(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
-        let own = self.team()?;
-        let is_own = own.is_none() || own == team;
-        is_own.then_some(()).ok_or_else(|| AdminError::Forbidden("this is not of the team that you lead".to_owned()))
+    fn check_route(&self, access: &Access) -> Result<(), AdminError> {
+        let has_own_scope =
+            || self.caller.as_ref().is_some_and(|key| key.user.is_some() && key.scopes.allows(RouteGroup::Own));
+        match access {
+            Access::Public | Access::AnyKey => Ok(()),
+            Access::OwnScope => require(
+                has_own_scope(),
+                "sign in first, in the console or with `gateway login`: this key cannot make others",
+            ),
+            Access::SignIn => require(
+                has_own_scope() && self.own_key()?.is_interactive_sign_in(),
+                "This needs a sign-in, not an API key. Sign in with your identity provider first.",
+            ),
+            Access::Roles(roles) => {
+                require(self.role != Role::GatewayUser, "this key is no admin's, or lacks the scope admin")?;
+                let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+                require(roles.contains(&self.role), &format!("this needs the role {}", names.join(" or ")))
+            }
+        }
     }
 
-    /// As [`Who::sees`], of a user or of a team.
+    /// Only a root admin changes an admin, and a lead changes only members of her team.
+    fn check_owner(&self, owner: &Owner) -> Result<(), AdminError> {
+        self.sees_owner(owner)?;
+        let is_lead = self.role == Role::TeamLead;
+        require(!is_lead || owner.scope.kind != ScopeKind::Team, "what the team has together is set by an admin")?;
+        let sees_everything = matches!(owner.role, Role::Auditor | Role::Finance);
+        require(!is_lead || !sees_everything, "who sees beyond the team is changed by an admin")?;
+        require(!owner.role.is_admin() || self.role == Role::RootAdmin, "only a root_admin changes an admin")
+    }
+
+    /// A change of a user affects all of the user's teams.
+    fn check_ties(&self, ties: &UserTies) -> Result<(), AdminError> {
+        require(
+            self.team()?.is_none_or(|own| ties.teams.iter().all(|team| *team == own)),
+            "This user also belongs to another team. Change the user's keys in your team instead, or ask an admin.",
+        )
+    }
+
+    /// Only a root admin changes an admin's key. A lead changes no key that opens the admin routes.
+    fn check_key(&self, key: &Caller) -> Result<(), AdminError> {
+        self.sees(key.team)?;
+        let opens_admin_routes = key.scopes.allows(RouteGroup::Admin);
+        let needs_root = match key.role {
+            Some(Role::TeamLead | Role::Auditor | Role::Finance) => opens_admin_routes && self.role == Role::TeamLead,
+            role => opens_admin_routes || role.is_some_and(Role::is_admin),
+        };
+        require(!needs_root || self.role == Role::RootAdmin, "only a root_admin changes an admin's key")
+    }
+
+    /// A sign-in manages all of its user's keys. Another key manages only keys of the same team that do not open the admin routes.
+    fn check_own_key(&self, key: &Key) -> Result<(), AdminError> {
+        let own = self.own_key()?;
+        let opens_admin_routes = key.caller.scopes.allows(RouteGroup::Admin);
+        let is_reachable = if is_owner_or_same(own, key) {
+            !opens_admin_routes || own.caller.scopes.allows(RouteGroup::Admin)
+        } else {
+            !opens_admin_routes && key.caller.team == own.caller.team
+        };
+        let is_own = key.caller.user == own.caller.user && !key.is_of_sign_in() && is_reachable;
+        is_own.then_some(()).ok_or_else(|| AdminError::NotFound("key of yours".to_owned()))
+    }
+
+    /// Returns the stored key of the caller's credential.
+    pub(super) fn own_key(&self) -> Result<&Key, AdminError> {
+        self.key.as_deref().ok_or(AdminError::Unauthorized)
+    }
+
+    /// Returns the only team that the caller can see, or `None` if the caller's role sees all teams.
+    pub(super) fn team(&self) -> Result<Option<[u8; 16]>, AdminError> {
+        if !matches!(self.role, Role::TeamLead | Role::GatewayUser) {
+            return Ok(None);
+        }
+        let team = self.caller.as_ref().and_then(|caller| caller.team);
+        team.map(Some)
+            .ok_or_else(|| AdminError::Forbidden("you lead the team that you are in, and are in none".to_owned()))
+    }
+
+    /// Authorizes [`Action::RootOnly`].
+    pub(super) fn root(&self, message: &str) -> Result<(), AdminError> {
+        self.authorize(Action::RootOnly(message))
+    }
+
+    /// Authorizes [`Action::View`].
+    pub(super) fn sees(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
+        self.authorize(Action::View(team))
+    }
+
+    /// Authorizes [`Action::View`] for a user or a team.
     pub(super) fn sees_owner(&self, owner: &Owner) -> Result<(), AdminError> {
         self.sees(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
     }
 
-    /// Only a root admin touches an admin, and a lead nobody but members of the team.
-    pub(super) fn may_change_owner(&self, owner: &Owner) -> Result<(), AdminError> {
-        self.sees_owner(owner)?;
-        if self.within.is_some() && owner.scope.kind == ScopeKind::Team {
-            return Err(AdminError::Forbidden("what the team has together is set by an admin".to_owned()));
-        }
-        if self.within.is_some() && matches!(owner.role, Role::Auditor | Role::Finance) {
-            return Err(AdminError::Forbidden("who sees beyond the team is changed by an admin".to_owned()));
-        }
-        if owner.role.is_admin() { self.root("only a root_admin changes an admin") } else { Ok(()) }
-    }
-
-    /// Only a root admin makes admins, and a lead gives no roles.
-    pub(super) fn may_give(&self, role: Role) -> Result<(), AdminError> {
-        if role.is_admin() || self.within.is_some() {
-            return self.root("only a root_admin makes admins, and no lead gives roles");
-        }
-        Ok(())
-    }
-
-    /// Only a root admin touches a key with which admin routes can be used, or an admin's key.
-    pub(super) fn may_change_key(&self, key: &Key) -> Result<(), AdminError> {
-        self.may_change_caller(&key.caller)
-    }
-
-    pub(super) fn may_change_caller(&self, caller: &Caller) -> Result<(), AdminError> {
-        self.sees(caller.team)?;
-        // With the keys of those who lead or look nobody can do what an admin cannot.
-        let may_less = |role: Role| !role.is_admin() && role != Role::GatewayUser;
-        let opens_admin_routes = caller.scopes.allows(RouteGroup::Admin);
-        let is_admins = match caller.role {
-            Some(role) if may_less(role) => opens_admin_routes && self.within.is_some(),
-            role => opens_admin_routes || role.is_some_and(Role::is_admin),
-        };
-        if is_admins { self.root("only a root_admin changes an admin's key") } else { Ok(()) }
-    }
-
     /// The request as one that is to be done once, when it carries an `Idempotency-Key`.
-    pub(super) fn once(&self, headers: &HeaderMap, route: &str, body: &[u8]) -> Result<Option<Once>, AdminError> {
+    pub(super) fn once(&self, headers: &http::HeaderMap, route: &str, body: &[u8]) -> Result<Option<Once>, AdminError> {
         let Some(key) = headers.get("idempotency-key") else { return Ok(None) };
         let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= ONCE_CHARS_MAX);
         let key = key.ok_or_else(|| AdminError::invalid("Idempotency-Key", "must be 1 to 255 printable characters"))?;
@@ -103,67 +233,19 @@ impl Who {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Who {
-    type Rejection = AdminError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminError> {
-        parts.extensions.get::<Self>().cloned().ok_or(AdminError::Unauthorized)
-    }
+/// Returns whether a credential is the user's sign-in, or is the key that it manages.
+pub(super) fn is_owner_or_same(credential: &Key, key: &Key) -> bool {
+    credential.is_interactive_sign_in() || credential.caller.key_id == key.caller.key_id
 }
 
-/// Lets admins pass, and nobody else: the holder of the admin key, and keys with the scope `admin` of users with an
-/// admin's role.
-pub(super) async fn authorize(State(admin): State<Admin>, mut request: Request, next: Next) -> Response {
-    match who(&admin, request.headers()).await {
-        Ok(who) => {
-            request.extensions_mut().insert(who);
-            next.run(request).await
-        }
-        Err(error) => {
-            let client = request.extensions().get::<Arrival>().and_then(|arrival| arrival.client);
-            if let (Some(client), AdminError::Unauthorized | AdminError::Forbidden(_)) = (client, &error) {
-                admin.rejected_clients.log(client, "an admin request was refused", &error);
-            }
-            error.into_response()
-        }
-    }
+/// Returns whether a credential could have created a key with these rights.
+fn is_within(key: &Key, credential: &Key, default_priority: Priority) -> bool {
+    let has_same_networks = credential.allowed_ips.is_empty() || credential.allowed_ips == key.allowed_ips;
+    let models: Vec<&str> = key.caller.models.iter().collect();
+    has_same_networks && covers_models(&credential.caller.models, &models) && !key.exceeds_team(default_priority)
 }
 
-/// Lets pass who has one of these roles.
-pub(super) async fn require(State(roles): State<Vec<Role>>, who: Who, request: Request, next: Next) -> Response {
-    if roles.contains(&who.role) {
-        return next.run(request).await;
-    }
-    let names: Vec<&str> = roles.into_iter().map(Role::as_str).collect();
-    AdminError::Forbidden(format!("this needs the role {}", names.join(" or "))).into_response()
-}
-
-/// What somebody sends as their key, or as a token.
-pub(super) fn presented(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, presented) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| presented.trim())
-}
-
-/// Whoever has the key or the token of a request, which need not be an admin's.
-pub(super) async fn caller(admin: &Admin, headers: &HeaderMap) -> Result<Arc<Caller>, AdminError> {
-    let presented = presented(headers).ok_or(AdminError::Unauthorized)?;
-    admin.identity.lookup(presented).await.map_err(|error| match error {
-        LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
-        _ => AdminError::Unauthorized,
-    })
-}
-
-pub(super) async fn who(admin: &Admin, headers: &HeaderMap) -> Result<Who, AdminError> {
-    let presented = presented(headers).ok_or(AdminError::Unauthorized)?;
-    if admin.key.is(presented) {
-        return Ok(Who { role: Role::RootAdmin, actor: Actor::root(), within: None });
-    }
-    let caller = caller(admin, headers).await?;
-    match caller.role {
-        Some(role) if role != Role::GatewayUser && caller.scopes.allows(RouteGroup::Admin) => {
-            let within = (role == Role::TeamLead).then_some(caller.team);
-            Ok(Who { role, actor: Actor::user(&caller.key_name, &caller.key_prefix), within })
-        }
-        _ => Err(AdminError::Forbidden("this key is no admin's, or lacks the scope admin".to_owned())),
-    }
+/// Returns whether a credential's own model list allows all of these patterns. An empty list stands for all of the team's models.
+pub(super) fn covers_models(allowed: &ModelPatterns, models: &[impl AsRef<str>]) -> bool {
+    allowed.is_empty() || !models.is_empty() && models.iter().all(|model| allowed.allows(model.as_ref()))
 }

@@ -2,16 +2,14 @@
 //! see everybody's names, a lead those of the team, and a caller nothing of others.
 
 use super::fields::Fields;
-use super::who::{Who, caller};
+use super::who::Who;
 use super::{Admin, when};
 use crate::error::{AdminError, json};
 use crate::findings::named;
 use crate::in_words::{self, limit_shown};
 use crate::stories::{Around, Names, Others, Share, Story, sentences};
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use axum::routing::get;
 use http::StatusCode;
 use ledger::model::{Dimension, Scope, ScopeKind};
 use serde_json::{Value, json as value};
@@ -47,17 +45,13 @@ impl Viewer {
     }
 }
 
-pub(super) fn router() -> Router<Admin> {
-    Router::new().route("/api/v1/me/why", get(own))
-}
-
 pub(super) async fn story(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     tell(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), Fields::of_query(request.uri())?).await
 }
 
-async fn own(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
+pub(super) async fn own(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let (head, _) = request.into_parts();
-    let mut caller = caller(&admin, &head.headers).await?;
+    let mut caller = who.caller.ok_or(AdminError::Unauthorized)?;
     if let Some(name) = caller.people_by().and_then(|by| head.headers.get(by)) {
         let end_user = admin.identity.as_person(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
         caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;

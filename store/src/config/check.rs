@@ -148,6 +148,9 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
         let problem = format!("`{proxy}` is no address, as 10.0.0.7, nor a network, as 10.0.0.0/8");
         found.push(Problem::new("http.trusted_proxies", problem));
     }
+    if let Err(problem) = super::AllowedIps::parse(&http.admin_allowed_ips) {
+        found.push(Problem::new("http.admin_allowed_ips", problem));
+    }
     if http.max_header_bytes < 8_192 {
         found.push(Problem::new("http.max_header_bytes", "must be at least 8192"));
     }

@@ -29,6 +29,12 @@ pub struct Issuer {
     pub scopes: Vec<String>,
     /// The console's address as browsers see it, where the request does not say it.
     pub address: String,
+    /// Claims that every token and sign-in must have, each with its allowed values.
+    pub required_claims: BTreeMap<String, ClaimValues>,
+    /// The claim that identifies a user or a program permanently.
+    pub subject: String,
+    /// Whether an email address counts as verified when the token does not say so.
+    pub trust_email: bool,
     /// The claim that has a person's e-mail address.
     pub email: String,
     /// The claim that has the name.
@@ -53,12 +59,33 @@ pub struct Issuer {
     pub team_profile: String,
     /// How long a sign-in is good.
     pub sign_in_hours: u64,
-    /// A person's keys stop when the last sign-in is so many days ago; 0: never.
-    pub away_days: u64,
+    /// The days after a user's last sign-in until the user's keys stop working; 0: never. The default depends on the install's age.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub away_days: Option<u64>,
     /// The certificate of its own authority, where machines do not know it.
     pub ca_file: String,
     /// A token that it wants to see before it says its keys.
     pub token_file: String,
+}
+
+/// The allowed values of a required claim.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "must be a string or a list of strings; put numbers in quotes")]
+pub enum ClaimValues {
+    /// One value.
+    One(String),
+    /// Any of these values.
+    Any(Vec<String>),
+}
+
+impl ClaimValues {
+    /// Returns the values. Each can contain one `*`.
+    pub fn patterns(&self) -> &[String] {
+        match self {
+            Self::One(value) => std::slice::from_ref(value),
+            Self::Any(values) => values,
+        }
+    }
 }
 
 impl Default for Issuer {
@@ -70,6 +97,9 @@ impl Default for Issuer {
             client_secret: Secret::default(),
             scopes: ["openid", "email", "profile"].map(str::to_owned).into(),
             address: String::new(),
+            required_claims: BTreeMap::new(),
+            subject: "sub".to_owned(),
+            trust_email: false,
             email: "email".to_owned(),
             name: "name".to_owned(),
             team: String::new(),
@@ -82,7 +112,7 @@ impl Default for Issuer {
             user_profile: String::new(),
             team_profile: String::new(),
             sign_in_hours: 12,
-            away_days: 0,
+            away_days: None,
             ca_file: String::new(),
             token_file: String::new(),
         }
@@ -110,6 +140,15 @@ pub(super) fn check(issuers: &BTreeMap<String, Issuer>, found: &mut Vec<Problem>
         }
         if !issuer.address.is_empty() && !is_address(&issuer.address) {
             wrong("address", "must be like https://gateway.example.com");
+        }
+        if issuer.subject.is_empty() {
+            wrong("subject", "must name a claim, e.g. sub");
+        }
+        for (claim, values) in &issuer.required_claims {
+            let is_valid = |value: &String| !value.is_empty() && value.matches('*').count() <= 1;
+            if values.patterns().is_empty() || !values.patterns().iter().all(is_valid) {
+                wrong("required_claims", &format!("`{claim}` must list at least one value, each with at most one `*`"));
+            }
         }
         if issuer.sign_in_hours == 0 {
             wrong("sign_in_hours", "must be at least 1");

@@ -36,6 +36,7 @@ const SQLITE: &[Step] = &[
     ("0032_answer_caches", include_str!("../../migrations/sqlite/0032_answer_caches.sql")),
     ("0033_decisions", include_str!("../../migrations/sqlite/0033_decisions.sql")),
     ("0034_batches", include_str!("../../migrations/sqlite/0034_batches.sql")),
+    ("0035_access_control", include_str!("../../migrations/sqlite/0035_access_control.sql")),
 ];
 
 const POSTGRES: &[Step] = &[
@@ -65,6 +66,7 @@ const POSTGRES: &[Step] = &[
     ("0032_answer_caches", include_str!("../../migrations/postgres/0032_answer_caches.sql")),
     ("0033_decisions", include_str!("../../migrations/postgres/0033_decisions.sql")),
     ("0034_batches", include_str!("../../migrations/postgres/0034_batches.sql")),
+    ("0035_access_control", include_str!("../../migrations/postgres/0035_access_control.sql")),
 ];
 
 /// The tables of a database, by the steps that make them.

@@ -3,8 +3,10 @@
 use super::record::Record;
 use super::scopes::{Role, Scopes};
 use super::session_terms::SessionTerms;
+use crate::config::AllowedIps;
 use ledger::model::{Priority, TenantLimits, Tenants};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::sync::Arc;
 use trade::pass::Pass;
 
@@ -60,6 +62,8 @@ pub struct CallerDetails {
     pub(super) of_models: Vec<(ModelPatterns, TenantLimits)>,
     /// The regions of its team.
     pub(super) regions: Option<Arc<[String]>>,
+    /// The allow-lists of the key, its team and their profiles. A request must pass all of them.
+    pub(super) allowed_ips: Vec<AllowedIps>,
     /// What it was made of, where a request may name another person or team.
     pub(super) record: Option<Arc<Record>>,
 }
@@ -83,6 +87,11 @@ impl Caller {
     /// The regions that its requests may not leave, if its team is bound to some.
     pub fn regions(&self) -> Option<&Arc<[String]>> {
         self.details.regions.as_ref()
+    }
+
+    /// Returns whether the caller can send requests from this address.
+    pub fn allows_address(&self, client: Option<IpAddr>) -> bool {
+        self.details.allowed_ips.iter().all(|list| list.allows(client))
     }
 
     /// Where its requests name the person who asks, if they may: a header, or `user` for the body.

@@ -1,6 +1,7 @@
 //! What the directory does with many at once: profiles, and what comes from sheets and other gateways.
 
 use super::{Actor, Extra, Identity, Key, KeyHash, LimitsChange, ModelsOwner, Owner, Profile, StoreError, Taken};
+use crate::config::AllowedIps;
 use futures_util::future::BoxFuture;
 use ledger::model::{QuotaKind, Scope};
 
@@ -17,8 +18,14 @@ impl Identity {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn set_profile(&self, name: &str, change: &LimitsChange, actor: &Actor) -> Result<(), StoreError> {
-        self.change(self.store().set_profile(name, change, actor)).await
+    pub async fn set_profile(
+        &self,
+        name: &str,
+        change: &LimitsChange,
+        allowed_ips: Option<&AllowedIps>,
+        actor: &Actor,
+    ) -> Result<(), StoreError> {
+        self.change(self.store().set_profile(name, change, allowed_ips, actor)).await
     }
 
     /// Removes a profile that nobody has.

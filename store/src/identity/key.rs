@@ -1,11 +1,16 @@
 //! An API key as people make, change and see it.
 
-use super::caller::{Caller, Tier};
+use super::admin_settings::{ALLOWED_IPS, AdminSettings, END_USERS, EXPIRY, PROFILE, Restrictions, SUSPENDED};
+use super::caller::{Caller, ModelPatterns, Tier};
+use super::delegation::Delegation;
 use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
+use super::people::MemberKeys;
 use super::scopes::Scopes;
+use super::secret::KeyHash;
 use super::store::StoreError;
 use super::tag::{TAG_CHARS_MAX, read_tag};
+use crate::config::AllowedIps;
 use ledger::model::Priority;
 use std::sync::Arc;
 
@@ -50,6 +55,10 @@ pub struct NewKey {
     pub people_by: String,
     /// The profile that each of these people gets at the first request; empty for none.
     pub people_profile: String,
+    /// The networks that its requests must come from.
+    pub allowed_ips: AllowedIps,
+    /// The origin of its rights.
+    pub delegation: Delegation,
 }
 
 impl NewKey {
@@ -71,6 +80,19 @@ impl NewKey {
             suspended_at: None,
             people_by: String::new(),
             people_profile: String::new(),
+            allowed_ips: AllowedIps::default(),
+            delegation: Delegation::default(),
+        }
+    }
+
+    pub(super) fn restrictions(&self) -> Restrictions {
+        Restrictions {
+            limits: self.limits,
+            suspended: self.suspended_at.is_some(),
+            profile: self.profile.trim().to_owned(),
+            allowed_ips: self.allowed_ips.clone(),
+            expires_at: self.expires_at,
+            end_users: [self.people_by.clone(), self.people_profile.clone()],
         }
     }
 
@@ -178,6 +200,10 @@ pub struct KeyChange {
     pub people_by: Option<String>,
     /// The profile of new people; empty for none.
     pub people_profile: Option<String>,
+    /// The networks that its requests must come from.
+    pub allowed_ips: Option<AllowedIps>,
+    /// The origin of its rights.
+    pub delegation: Option<Delegation>,
     /// The version that is to be changed; another one is refused as stale.
     pub version: Option<u64>,
 }
@@ -206,6 +232,20 @@ impl KeyChange {
             suspended_at: suspended(self.suspended, now.suspended_at, wall_us),
             people_by: self.people_by.clone().or_else(|| caller.people_by().map(str::to_owned)).unwrap_or_default(),
             people_profile: self.people_profile.clone().or_else(|| now.people_profile.clone()).unwrap_or_default(),
+            allowed_ips: self.allowed_ips.clone().unwrap_or_else(|| now.allowed_ips.clone()),
+            delegation: self.delegation.unwrap_or(now.delegation),
+        }
+    }
+
+    /// Returns whether the change sets this restriction.
+    pub(super) fn sets(&self, name: &str) -> bool {
+        match name {
+            SUSPENDED => self.suspended.is_some(),
+            PROFILE => self.profile.is_some(),
+            ALLOWED_IPS => self.allowed_ips.is_some(),
+            EXPIRY => self.expires_at.is_some(),
+            END_USERS => self.people_by.is_some() || self.people_profile.is_some(),
+            limit => self.limits.sets(limit),
         }
     }
 }
@@ -258,9 +298,45 @@ pub struct Key {
     pub people_profile: Option<String>,
     /// Its own quotas for some models.
     pub model_quotas: Vec<ModelQuotas>,
+    /// Its own IP allow-list.
+    pub allowed_ips: AllowedIps,
+    /// The origin of its rights.
+    pub delegation: Delegation,
+    /// The restrictions that an admin set.
+    pub admin_settings: AdminSettings,
+    /// The member models and member priority of its team.
+    pub team_members: MemberKeys,
+    /// Whether its user belongs to its team. True for a key without a user.
+    pub owner_is_member: bool,
 }
 
 impl Key {
+    /// Returns the priority and the priority ceiling that apply in the key's current team.
+    pub fn effective_priorities(&self) -> [Priority; 2] {
+        let bound = self.delegation.priority_bound(self.team_members.priority);
+        [self.caller.priority.max(bound), self.caller.ceiling.max(bound)]
+    }
+
+    /// Returns whether the key can use a model or a priority that its team's members cannot. `default_priority` applies in a team without
+    /// a member priority.
+    pub fn exceeds_team(&self, default_priority: Priority) -> bool {
+        let allowed = ModelPatterns::new(&self.team_members.models);
+        let has_more_models =
+            !self.delegation.models_bounded && self.caller.models.iter().any(|model| !allowed.allows(model));
+        let [_, ceiling] = self.effective_priorities();
+        has_more_models || ceiling < self.team_members.priority.unwrap_or(default_priority)
+    }
+
+    /// Returns whether the key stays in its team when its user's teams change.
+    pub fn has_fixed_team(&self) -> bool {
+        self.own_team.is_some() || self.delegation.team_fixed
+    }
+
+    /// Returns whether the key's secrets are the user's interactive sign-ins, not tokens or programs.
+    pub fn is_interactive_sign_in(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.origin == "sign-in")
+    }
+
     /// Whether it stands for sign-ins or for tokens of an issuer, so that its secrets are nobody's to renew.
     pub fn is_of_sign_in(&self) -> bool {
         self.source
@@ -276,6 +352,12 @@ pub struct Source {
     pub origin: String,
     /// What was said of it there the last time, as JSON.
     pub said: String,
+}
+
+/// Returns an origin in the form that is kept for a forgotten user.
+pub fn hashed_origin(origin: &str) -> String {
+    const MARK: &str = "forgotten:";
+    if origin.starts_with(MARK) { origin.to_owned() } else { format!("{MARK}{}", hex::encode(KeyHash::of(origin).0)) }
 }
 
 /// How people name a key.

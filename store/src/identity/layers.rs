@@ -12,7 +12,7 @@ use super::reports::Reports;
 use super::secret::KeyHash;
 use super::snapshot::Snapshot;
 use super::store::{Found, Store};
-use super::{Caller, Lookup, LookupCounts, LookupError};
+use super::{Caller, Lookup, LookupCounts, LookupError, Role};
 use crate::db::Lane;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
 use std::path::PathBuf;
@@ -70,6 +70,8 @@ pub(super) struct RunningQueries {
 pub(super) struct Answer {
     pub(super) lookup: Lookup,
     pub(super) promote: Option<Record>,
+    /// Whether the result is from stale memory or the snapshot, because no store responded.
+    pub(super) is_unconfirmed: bool,
 }
 
 impl Layers {
@@ -94,7 +96,7 @@ impl Layers {
 
     /// Asks one layer after the other.
     pub(super) async fn ask(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, since: Since) -> Answer {
-        let only = |lookup| Answer { lookup, promote: None };
+        let only = |lookup| Answer { lookup, promote: None, is_unconfirmed: false };
         if self.is_revoked(hash, &[]) {
             return only(Err(LookupError::Revoked));
         }
@@ -105,23 +107,32 @@ impl Layers {
             Ok(None) => only(Err(LookupError::Unknown)),
             Ok(Some(Found { revoked: true, .. })) => only(Err(LookupError::Revoked)),
             Ok(Some(Found { record, .. })) => {
-                Answer { lookup: self.judged(hash, &record, None), promote: Some(record) }
+                Answer { lookup: self.judged(hash, &record, None), promote: Some(record), is_unconfirmed: false }
             }
-            Err(Down { .. }) => only(self.without_stores(hash, cache, since)),
+            Err(Down { .. }) => Answer { is_unconfirmed: true, ..only(self.without_stores(hash, cache, since)) },
         }
     }
 
     /// What memory or the snapshot still know of a key.
     pub(super) fn without_stores(&self, hash: &KeyHash, cache: &Cache, since: Since) -> Lookup {
         if let Some(caller) = cache.extend_stale(hash, since) {
-            return self.in_ledger(hash, caller);
+            return self.in_ledger(hash, self.without_outdated_role(caller));
         }
         let found = self.snapshot().find(hash);
         let count = if found.is_some() { &self.counts.snapshot_hit } else { &self.counts.snapshot_miss };
         LookupCounts::add(count);
         let record = found.ok_or(LookupError::StoresDown)?;
         tracing::warn!(key = record.prefix, "served from the snapshot: the key stores are down");
-        self.judged(hash, &record, Some(FROM_SNAPSHOT))
+        self.in_ledger(hash, self.without_outdated_role(Arc::new(record.caller(Some(FROM_SNAPSHOT)))))
+    }
+
+    /// Removes the role of a caller whose key or user has changed since it was read. The change can be a demotion or a suspension.
+    fn without_outdated_role(&self, caller: Arc<Caller>) -> Arc<Caller> {
+        let has_role = caller.role.is_some_and(|role| role != Role::GatewayUser);
+        if !has_role || self.are_current(&caller.scopes_of()[..2]) {
+            return caller;
+        }
+        Arc::new(Caller { role: Some(Role::GatewayUser), ..Caller::clone(&caller) })
     }
 
     async fn ask_redis(self: &Arc<Self>, hash: &KeyHash) -> Option<Record> {
@@ -209,8 +220,11 @@ impl Layers {
     }
 
     fn is_current(&self, record: &Record) -> bool {
+        self.are_current(&record.caller(None).scopes_of())
+    }
+
+    fn are_current(&self, scopes: &[(Scope, u64)]) -> bool {
         let Some(verdicts) = self.verdicts.get() else { return true };
-        let scopes = record.caller(None).scopes_of();
         // What rules by time make of them is the ledger's to say: the record has nothing newer to learn.
         let is_newer = |limits: TenantLimits, version| limits.store_version() > version;
         scopes.iter().all(|&(scope, version)| {

@@ -170,6 +170,11 @@ impl LimitsChange {
         LIMITS.iter().zip(self.values).filter_map(|(row, value)| Some((row, value?)))
     }
 
+    /// Returns whether the change sets the limit with this name. A temporary increase does not count.
+    pub(super) fn sets(&self, name: &str) -> bool {
+        !self.beyond_profile && self.get(name).is_some()
+    }
+
     fn get(&self, name: &str) -> Option<u64> {
         LIMITS.iter().zip(self.values).find(|(row, _)| row.name == name)?.1
     }

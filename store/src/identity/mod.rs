@@ -2,6 +2,8 @@
 //!
 //! Limits are only carried here; the ledger holds their use. Memory is asked first, then the [`layers`] behind it.
 
+mod access;
+mod admin_settings;
 mod batches;
 mod breaker;
 #[cfg(test)]
@@ -9,6 +11,7 @@ mod bursts_tests;
 mod cache;
 mod caller;
 mod counts;
+mod delegation;
 mod directory;
 mod directory_tables;
 mod key;
@@ -34,8 +37,11 @@ mod time_zone;
 mod upkeep;
 mod vouched;
 
+pub use access::{ConsoleSession, SignInSecret, UserTies};
+pub use admin_settings::AdminSettings;
 pub use caller::{Caller, CallerDetails, ModelPatterns, Tier};
 pub use counts::LookupCounts;
+pub use delegation::Delegation;
 pub use key::{Key, KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, Source};
 pub use layers::Verdicts;
 pub use limit_table::{LIMITS, LimitRow, quota_rows};
@@ -53,9 +59,9 @@ pub use store::{
     Actor, AuditEvent, ListPage, Once, PAGE, Profile, StoreError, StoredPrice, Taken, TakenKey, TakenOwner,
 };
 pub use time_zone::ZoneName;
-pub use vouched::{Issuers, Vouched};
+pub use vouched::{Issuers, KeyExpiry, SignInRejection, Vouched};
 
-pub use key::parse_id;
+pub use key::{hashed_origin, parse_id};
 pub use reports::Size;
 pub use store::{DayUse, Extra, LedgerChange, ModelsOwner, OutboxRow, OutsideChange};
 pub use tag::{TAG_CHARS_MAX, WrongTag, read_tag};
@@ -65,7 +71,7 @@ use crate::db::{Database, DatabaseError, Schema};
 use breaker::Breaker;
 use cache::{Cache, CacheVerdict};
 use futures_util::future::BoxFuture;
-use layers::{Answer, FROM_SNAPSHOT, Layers, jittered};
+use layers::{Answer, Layers, jittered};
 use ledger::model::{BucketLimit, Priority, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, TenantLimits};
 use redis::Redis;
 use sha2::{Digest, Sha256};
@@ -88,8 +94,8 @@ const EMBEDDED_MAX: Duration = Duration::from_secs(5);
 /// How long a lookup waits at all, while the stores answer others.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 const LOOKUP_STEPS: u32 = 20;
-/// How long what is known from the snapshot is believed before the stores are asked again.
-const SNAPSHOT_BELIEVED_US: u64 = 1_000_000;
+/// The time for which a result from stale memory or the snapshot is cached before the stores are queried again.
+const UNCONFIRMED_US: u64 = 1_000_000;
 
 /// What a key that nobody can check may use under `fail_open`: of this class, so many tokens in a request and in a day,
 /// and so many requests a second from its client's address.
@@ -445,10 +451,9 @@ impl Identity {
         let (cache, layers) = (&self.inner.cache, &self.inner.layers);
         for _ in 1..ASK_AGAIN_MAX {
             let since = cache.since();
-            let Answer { lookup, promote } = layers.ask(&hash, cache, since).await;
-            let from_snapshot = lookup.as_ref().is_ok_and(|caller| caller.degraded == Some(FROM_SNAPSHOT));
+            let Answer { lookup, promote, is_unconfirmed } = layers.ask(&hash, cache, since).await;
             let believed = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
-            if cache.remember(hash, since, &lookup, if from_snapshot { SNAPSHOT_BELIEVED_US } else { believed }) {
+            if cache.remember(hash, since, &lookup, if is_unconfirmed { UNCONFIRMED_US } else { believed }) {
                 if let Some(record) = promote {
                     let layers = Arc::clone(layers);
                     tokio::spawn(async move { layers.promote(hash, record).await });

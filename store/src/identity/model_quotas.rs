@@ -68,9 +68,7 @@ pub(super) fn set(
     asked: &LimitsChange,
     now_wall_us: u64,
 ) -> Result<[Limits; 2], StoreError> {
-    let mut models: Vec<String> = models.iter().map(|model| model.trim().to_owned()).collect();
-    models.sort_unstable();
-    models.dedup();
+    let models = normalize(models);
     check_models(&models)?;
     if asked.time_zone.is_some() {
         return Err(StoreError::invalid("time_zone", "is that of the key, user or team: set it without models"));
@@ -103,6 +101,14 @@ pub(super) fn set(
         all.sort_by(|one, other| one.models.cmp(&other.models));
     }
     Ok([old.limits(), limits])
+}
+
+/// Returns the model names in the form that identifies their group.
+pub(super) fn normalize(models: &[String]) -> Vec<String> {
+    let mut models: Vec<String> = models.iter().map(|model| model.trim().to_owned()).collect();
+    models.sort_unstable();
+    models.dedup();
+    models
 }
 
 /// As a column and a record keep them; none for none.

@@ -3,10 +3,11 @@
 //! Both take the place of the key's own user or team, so that all behind this step knows nothing of them (decision 0038). They have a memory of
 //! their own: a hundred thousand people push no key out.
 
+use super::delegation::common_models;
 use super::layers::jittered;
 use super::record::{OwnerLimits, Record};
 use super::secret::KeyHash;
-use super::{Caller, Identity, ModelPatterns, Owner, StoreError};
+use super::{Caller, Identity, Owner, StoreError};
 use base::clock::boot_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use lru::LruCache;
@@ -55,9 +56,19 @@ struct Payer {
 
 impl From<Owner> for Payer {
     fn from(owner: Owner) -> Self {
-        let Owner { scope, version, limits, model_quotas, members, regions, .. } = owner;
+        let Owner { scope, version, limits, model_quotas, members, regions, allowed_ips, profile_allowed_ips, .. } =
+            owner;
+        let allowed_ips = [allowed_ips, profile_allowed_ips].into_iter().filter(|list| !list.is_empty()).collect();
         Self {
-            limits: OwnerLimits { id: scope.id, version, limits, model_quotas, member_models: members.models, regions },
+            limits: OwnerLimits {
+                id: scope.id,
+                version,
+                limits,
+                model_quotas,
+                member_models: members.models,
+                regions,
+                allowed_ips,
+            },
             is_refused: owner.removed_at.is_some() || owner.suspended_at.is_some(),
             priority: members.priority,
         }
@@ -150,7 +161,7 @@ impl Identity {
         };
         let most_urgent = payer.priority.map_or(0, |priority| priority.0);
         let record = Record {
-            models: in_both(&record.models, &payer.limits.member_models).ok_or(PayerError::NoModels)?,
+            models: common_models(&record.models, &payer.limits.member_models).ok_or(PayerError::NoModels)?,
             priority: record.priority.max(most_urgent),
             ceiling: record.ceiling.max(most_urgent),
             team: Some(payer.limits.clone()),
@@ -194,16 +205,4 @@ impl Identity {
         payers.lock().put(place, found.clone());
         found
     }
-}
-
-/// The models that a key and a team both allow; none where they have none in common.
-fn in_both(of_key: &[String], of_team: &[String]) -> Option<Vec<String>> {
-    if of_key.is_empty() || of_team.is_empty() {
-        return Some(of_key.to_vec());
-    }
-    let within = |some: &[String], others: &[String]| {
-        let allowed = ModelPatterns::new(others);
-        some.iter().filter(|model| allowed.allows(model)).cloned().collect::<Vec<_>>()
-    };
-    Some([within(of_key, of_team), within(of_team, of_key)].concat()).filter(|both| !both.is_empty())
 }

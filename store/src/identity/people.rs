@@ -1,10 +1,12 @@
 //! Users and teams as people make, change and see them. A team is an owner of keys like a user, and has neither an address nor a role.
 
+use super::admin_settings::{AdminSettings, PROFILE, Restrictions, SUSPENDED};
 use super::key::{PRIORITY_MAX, Source, check_models, check_name, check_tag, parse_id, suspended};
 use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
 use super::scopes::Role;
 use super::store::StoreError;
+use crate::config::AllowedIps;
 use crate::config::is_word;
 use ledger::model::{Priority, Scope, ScopeKind};
 
@@ -94,6 +96,16 @@ pub struct Owner {
     pub signed_in_until: Option<u64>,
     /// Its quotas for some models.
     pub model_quotas: Vec<ModelQuotas>,
+    /// A team's IP allow-list.
+    pub allowed_ips: AllowedIps,
+    /// The IP allow-list of a team's profile.
+    pub profile_allowed_ips: AllowedIps,
+    /// Whether a user is linked to a subject of an identity provider.
+    pub is_linked: bool,
+    /// The role of the actor that entered a user's email address, if it is known.
+    pub email_set_by: Option<Role>,
+    /// The restrictions that an admin set on a user.
+    pub admin_settings: AdminSettings,
 }
 
 /// A user or a team that is to be made.
@@ -121,6 +133,8 @@ pub struct NewOwner {
     pub members: MemberKeys,
     /// The regions that the requests of a team may not leave; none: any.
     pub regions: Vec<String>,
+    /// A team's IP allow-list.
+    pub allowed_ips: AllowedIps,
 }
 
 /// What is to change of a user or a team; what is absent stays.
@@ -148,6 +162,8 @@ pub struct OwnerChange {
     pub members: MemberKeysChange,
     /// The regions that the requests of a team may not leave; none: any.
     pub regions: Option<Vec<String>>,
+    /// A team's IP allow-list.
+    pub allowed_ips: Option<AllowedIps>,
     /// The version that is to be changed; another one is refused as stale.
     pub version: Option<u64>,
 }
@@ -167,6 +183,16 @@ impl NewOwner {
             suspended_at: None,
             members: MemberKeys::default(),
             regions: Vec::new(),
+            allowed_ips: AllowedIps::default(),
+        }
+    }
+
+    pub(super) fn restrictions(&self) -> Restrictions {
+        Restrictions {
+            limits: self.limits,
+            suspended: self.suspended_at.is_some(),
+            profile: self.profile.trim().to_owned(),
+            ..Restrictions::default()
         }
     }
 
@@ -203,6 +229,7 @@ impl Owner {
             suspended_at: self.suspended_at,
             members: self.members.clone(),
             regions: self.regions.clone(),
+            allowed_ips: self.allowed_ips.clone(),
         }
     }
 }
@@ -221,6 +248,16 @@ impl OwnerChange {
             suspended_at: suspended(self.suspended, now.suspended_at, wall_us),
             members: self.members.over(now.members),
             regions: self.regions.clone().unwrap_or(now.regions),
+            allowed_ips: self.allowed_ips.clone().unwrap_or(now.allowed_ips),
+        }
+    }
+
+    /// Returns whether the change sets this restriction.
+    pub(super) fn sets(&self, name: &str) -> bool {
+        match name {
+            SUSPENDED => self.suspended.is_some(),
+            PROFILE => self.profile.is_some(),
+            limit => self.limits.sets(limit),
         }
     }
 }

@@ -11,6 +11,7 @@ use super::scopes::{Role, Scopes};
 use super::secret::KeyHash;
 use super::session_terms::SessionTerms;
 use super::time_zone::ZoneName;
+use crate::config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind, TenantLimits, Tenants};
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ use std::sync::Arc;
 const VERSION: u8 = 4;
 /// What is written of a key with quotas for some models, models or regions of its team, or people behind it: builds before must not serve it without.
 const VERSION_WITH_MORE: u8 = 5;
+/// The version of a record with IP allow-lists, which earlier releases must not serve without.
+const VERSION_WITH_IPS: u8 = 6;
 const OLDEST_VERSION: u8 = 2;
 
 /// The time zone stands behind all values of limits.
@@ -44,6 +47,8 @@ pub(super) struct Record {
     pub(super) expires_at: Option<u64>,
     pub(super) model_quotas: Vec<ModelQuotas>,
     pub(super) people: Option<NamedPeople>,
+    /// The non-empty allow-lists of the key, its profile and its user's profile.
+    pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
 /// The people whom requests of a key name.
@@ -66,6 +71,8 @@ pub(super) struct OwnerLimits {
     pub(super) member_models: Vec<String>,
     /// The regions that the requests of a team may not leave; none: any.
     pub(super) regions: Vec<String>,
+    /// The non-empty allow-lists of a team and its profile.
+    pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
 impl Record {
@@ -89,6 +96,7 @@ impl Record {
             details: CallerDetails {
                 of_models: self.tenants_of_models(),
                 regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
+                allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
                 record: (self.user.is_some() || self.people.is_some()).then(|| Arc::new(self.clone())),
             },
             scopes: self.scopes,
@@ -103,6 +111,10 @@ impl Record {
             degraded,
             pass: None,
         }
+    }
+
+    fn team_allowed_ips(&self) -> &[AllowedIps] {
+        self.team.as_ref().map_or(&[], |team| &team.allowed_ips)
     }
 
     /// The limits of the key, its user and its team; a scope without any limit is left out.
@@ -161,6 +173,16 @@ impl Record {
         put(&mut out, self.models.len() as u64);
         self.models.iter().for_each(|model| put_text(&mut out, model));
         let more = self.encode_more();
+        let allowed_ips = [self.allowed_ips.as_slice(), self.team_allowed_ips()];
+        if allowed_ips.iter().any(|lists| !lists.is_empty()) {
+            out[0] = VERSION_WITH_IPS;
+            out.extend(more);
+            for lists in allowed_ips {
+                put(&mut out, lists.len() as u64);
+                lists.iter().for_each(|list| put_text(&mut out, &list.encode().unwrap_or_default()));
+            }
+            return out;
+        }
         // Each of these is a zero where there is none.
         if more.iter().any(|byte| *byte > 0) {
             out[0] = VERSION_WITH_MORE;
@@ -205,7 +227,7 @@ impl Record {
     pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes);
         let form = fields.byte()?;
-        if !(OLDEST_VERSION..=VERSION_WITH_MORE).contains(&form) || KeyHash(fields.array()?) != *hash {
+        if !(OLDEST_VERSION..=VERSION_WITH_IPS).contains(&form) || KeyHash(fields.array()?) != *hash {
             return None;
         }
         let (id, name, prefix) = (fields.array()?, fields.text()?, fields.text()?);
@@ -237,9 +259,17 @@ impl Record {
             expires_at,
             model_quotas: Vec::new(),
             people: None,
+            allowed_ips: Vec::new(),
         };
-        if form == VERSION_WITH_MORE {
+        if form >= VERSION_WITH_MORE {
             record.decode_more(&mut fields)?;
+        }
+        if form >= VERSION_WITH_IPS {
+            record.allowed_ips = fields.allow_lists()?;
+            let team_lists = fields.allow_lists()?;
+            if let Some(team) = &mut record.team {
+                team.allowed_ips = team_lists;
+            }
         }
         fields.0.is_empty().then_some(record)
     }
@@ -300,6 +330,10 @@ impl Fields<'_> {
         String::from_utf8(text.to_vec()).ok()
     }
 
+    fn allow_lists(&mut self) -> Option<Vec<AllowedIps>> {
+        (0..self.whole()?).map(|_| AllowedIps::decode(&self.text()?)).collect()
+    }
+
     fn limits(&mut self) -> Option<(u64, Limits)> {
         let (version, set) = (self.whole()?, self.whole()?);
         let mut values = [0; VALUES];
@@ -352,6 +386,7 @@ mod tests {
             expires_at: Some(u64::MAX),
             model_quotas: Vec::new(),
             people: None,
+            allowed_ips: Vec::new(),
         }
     }
 
@@ -411,6 +446,19 @@ mod tests {
     }
 
     #[test]
+    fn allow_lists_are_stored_in_a_version_that_earlier_releases_do_not_read() {
+        let allowed_ips = vec![AllowedIps::parse(&["10.0.0.0/8"]).unwrap()];
+        for listed in [
+            Record { allowed_ips: allowed_ips.clone(), ..record() },
+            Record { team: Some(OwnerLimits { allowed_ips, ..OwnerLimits::default() }), ..record() },
+        ] {
+            let bytes = listed.encode(&HASH);
+            assert!(!listed.caller(None).allows_address(Some([11, 0, 0, 1].into())));
+            assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (VERSION_WITH_IPS, Some(listed)));
+        }
+    }
+
+    #[test]
     fn a_broken_record_or_one_of_another_key_is_none() {
         let bytes = record().encode(&HASH);
         assert_eq!(Record::decode(&KeyHash([8; 32]), &bytes), None);
@@ -418,7 +466,7 @@ mod tests {
             assert_eq!(Record::decode(&HASH, &bytes[..length]), None, "{length}");
         }
         assert_eq!(Record::decode(&HASH, &[&bytes[..], &[0]].concat()), None);
-        let newer = [&[VERSION_WITH_MORE + 1], &bytes[1..]].concat();
+        let newer = [&[VERSION_WITH_IPS + 1], &bytes[1..]].concat();
         assert_eq!(Record::decode(&HASH, &newer), None);
     }
 

@@ -122,6 +122,16 @@ impl Role {
         matches!(self, Self::GatewayAdmin | Self::RootAdmin)
     }
 
+    /// Returns the strongest role whose rights both roles have.
+    #[must_use]
+    pub fn intersect(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::RootAdmin, role) | (role, Self::RootAdmin | Self::GatewayAdmin) | (Self::GatewayAdmin, role) => role,
+            _ if self == other => self,
+            _ => Self::GatewayUser,
+        }
+    }
+
     /// Its name, as in JSON and SQL.
     pub fn as_str(self) -> &'static str {
         match self {

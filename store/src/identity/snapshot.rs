@@ -160,6 +160,7 @@ mod tests {
         Record {
             model_quotas: Vec::new(),
             people: None,
+            allowed_ips: Vec::new(),
             id: [1; 16],
             name: name.into(),
             prefix: "tok_12345678".into(),

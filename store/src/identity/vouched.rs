@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use ledger::model::Priority;
 use lru::LruCache;
 use serde::Serialize;
+use std::cmp::Ordering;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -23,15 +24,28 @@ const UNWRITTEN_US: u64 = 5_000_000;
 
 /// What an issuer says of somebody, in the words of this gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each flag is an independent fact about the claims")]
 pub struct Vouched {
     /// The issuer, as the configuration calls it.
     pub issuer: String,
     /// Who it is there, the same for ever: `ISSUER SUBJECT`.
     pub id: String,
+    /// `ISSUER SUB`, if `id` is read from another claim. Earlier releases and configurations linked users by this value.
+    pub former_id: Option<String>,
+    /// The token's `iat` claim, in seconds since 1970.
+    #[serde(skip)]
+    pub issued_at_s: Option<u64>,
+    /// Whether the claims come from an interactive sign-in, which makes them current.
+    #[serde(skip)]
+    pub is_interactive: bool,
     /// The name that people read.
     pub name: String,
-    /// The address, where the issuer has seen that it is theirs.
+    /// The email address, unless the issuer marks it as unverified.
     pub email: Option<String>,
+    /// Whether the issuer verified the address, or the operator trusts the issuer's addresses.
+    pub is_email_verified: bool,
+    /// Whether another issuer lists the address's domain.
+    pub is_other_issuers_domain: bool,
     /// Whether the issuer says any address. Without one it is a program.
     pub is_person: bool,
     /// Whether the issuer says who is in which team.
@@ -58,9 +72,17 @@ impl Vouched {
         KeyHash::of(&format!("vouched {}", self.id))
     }
 
-    /// By what the person is known again, also when forgotten: a subject may be a name.
-    pub(super) fn subject(&self) -> String {
-        hex::encode(self.hash().0)
+    /// Returns the hash of [`Vouched::former_id`].
+    pub(super) fn former_hash(&self) -> Option<KeyHash> {
+        self.former_id.as_ref().map(|id| KeyHash::of(&format!("vouched {id}")))
+    }
+
+    /// Compares the time of the claims with the time of the last change, in seconds. Claims without a time compare as equal.
+    pub(super) fn age(&self, last_change_s: u64) -> Ordering {
+        if self.is_interactive {
+            return Ordering::Greater;
+        }
+        self.issued_at_s.map_or(Ordering::Equal, |issued_at_s| issued_at_s.cmp(&last_change_s))
     }
 
     /// All of it as one text: who said the same before changes nothing.
@@ -78,6 +100,69 @@ impl Vouched {
 
     pub(super) fn actor(&self) -> Actor {
         Actor::user("sign-in", &self.issuer)
+    }
+}
+
+/// The reason why valid claims give no access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SignInRejection {
+    /// No user matches, and the issuer cannot create one.
+    Unknown,
+    /// The subject's user was removed.
+    Removed,
+    /// The subject is not linked, and has no usable email address.
+    NoEmail,
+    /// The email address belongs to a user who is linked to another subject.
+    AlreadyLinked,
+    /// The email address belongs to a user, and the issuer has not verified it.
+    UnverifiedEmail,
+    /// The email address belongs to a user whom this issuer cannot link.
+    OutsideDomains,
+    /// None of the groups is a team.
+    NoTeam,
+    /// The user is suspended.
+    Suspended,
+}
+
+impl SignInRejection {
+    /// Returns the message for the client.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::Unknown => {
+                "This user is unknown here. Ask an admin to create the user, or to add your domain to the issuer's `domains`."
+            }
+            Self::Removed => "This user was removed. Ask an admin to create the user again.",
+            Self::NoEmail => {
+                "This user is unknown here, and the identity provider sent no verified email address. Verify your address, or sign in with `gateway login` first."
+            }
+            Self::AlreadyLinked => {
+                "This email address belongs to a user who is linked to a different identity. If that user is you, ask a root admin to run `gateway user unlink`."
+            }
+            Self::UnverifiedEmail => {
+                "This email address belongs to an existing user, but the identity provider has not verified it. Ask an admin to enable the provider's verification claim, or to set the issuer's `trust_email`."
+            }
+            Self::OutsideDomains => {
+                "This identity provider cannot sign in the user with this email address. Use your company's provider, or ask an admin to add the domain to the issuer's `domains`."
+            }
+            Self::NoTeam => {
+                "This user is in no team: none of the identity provider's groups matches a team here. Ask an admin to add you to one."
+            }
+            Self::Suspended => "This user is suspended. Ask your team lead or an admin.",
+        }
+    }
+}
+
+/// The time for which a user's keys keep working after the user's last sign-in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyExpiry(pub Option<u64>);
+
+impl KeyExpiry {
+    /// The number of days on new installs.
+    pub const DEFAULT_DAYS: u64 = 30;
+
+    /// Returns the number of days, where 0 means that keys never expire. Without a setting, an upgraded install keeps its behavior.
+    pub fn days(self, is_upgraded_install: bool) -> u64 {
+        self.0.unwrap_or(if is_upgraded_install { 0 } else { Self::DEFAULT_DAYS })
     }
 }
 
@@ -156,9 +241,7 @@ impl Identity {
                 tracing::info!(issuer = vouched.issuer, %error, "a token was refused");
                 return Err(LookupError::Token(match error {
                     StoreError::Invalid { field: "team", .. } => "its team is unknown here",
-                    StoreError::Invalid { field: "sign_in", .. } => {
-                        "whom it names is unknown here, was removed, or is in no team"
-                    }
+                    StoreError::SignIn(rejection) => rejection.message(),
                     _ => "whom it names cannot be made here: the gateway's log says why",
                 }));
             }
@@ -211,6 +294,11 @@ mod tests {
         Vouched {
             issuer: issuer.to_owned(),
             id: format!("{issuer} 17"),
+            former_id: None,
+            issued_at_s: None,
+            is_interactive: true,
+            is_email_verified: true,
+            is_other_issuers_domain: false,
             name: "Ann".to_owned(),
             email: Some("ann@example.com".to_owned()),
             is_person: true,
@@ -246,7 +334,7 @@ mod tests {
                 assert_eq!(identity.lookup(secret.expose()).await.unwrap().expires_at, Some(now + hours * HOUR_US));
             }
             let other = identity.sign_in(&ann("partner", false), now + HOUR_US, None).await.unwrap_err();
-            assert!(other.to_string().contains("partner does not speak for ann@example.com"), "{other}");
+            assert!(matches!(other, StoreError::SignIn(SignInRejection::AlreadyLinked)), "{other}");
         }
     }
 

@@ -111,15 +111,21 @@ pub async fn set_days_elsewhere(database: &Database, from: &str, days: &[DayElse
 pub async fn costs_by_day(
     database: &Database,
     key: Option<[u8; 16]>,
+    team: Option<[u8; 16]>,
     [first, last]: [u64; 2],
 ) -> Result<Vec<(u64, String, u64)>, sqlx::Error> {
     let of_key = if key.is_some() { "AND g.key_id = $3" } else { "AND $3 = $3" };
+    let of_team = if team.is_some() { "AND g.team_id = $4" } else { "AND $4 = $4" };
     let text = format!(
         "SELECT d.utc_day, g.model, CAST(sum(d.cost_nano_usd) AS BIGINT) AS cost FROM usage_days AS d \
-         JOIN usage_groups AS g ON g.id = d.group_id WHERE d.utc_day >= $1 AND d.utc_day <= $2 AND d.calls > 0 {of_key} \
+         JOIN usage_groups AS g ON g.id = d.group_id WHERE d.utc_day >= $1 AND d.utc_day <= $2 AND d.calls > 0 {of_key} {of_team} \
          GROUP BY d.utc_day, g.model ORDER BY d.utc_day, g.model"
     );
-    let query = crate::db::sql::sql_of(text).bind(first).bind(last).bind(key.unwrap_or_default());
+    let query = crate::db::sql::sql_of(text)
+        .bind(first)
+        .bind(last)
+        .bind(key.unwrap_or_default())
+        .bind(team.unwrap_or_default());
     let rows = database.all(query).await?;
     rows.iter().map(|row| Ok((row.whole("utc_day")?, row.text("model")?, row.whole("cost")?))).collect()
 }

@@ -40,8 +40,8 @@ fn rules_of_the_firewall_are_in_snapshots_of_their_level_and_in_digests_once_the
 
 #[test]
 fn each_level_has_the_form_of_its_release() {
-    assert_eq!([0, 1, 4, 5, 6, 9].map(form::of_level), [1, 1, 1, 2, 3, 3]);
-    assert_eq!([9, 10, 12, 14, 15, 16].map(form::of_mark), [None, Some(1), None, Some(2), Some(3), None]);
+    assert_eq!([0, 1, 4, 5, 6, 7, 9].map(form::of_level), [1, 1, 1, 2, 3, 4, 4]);
+    assert_eq!([9, 10, 12, 14, 15, 16, 17].map(form::of_mark), [None, Some(1), None, Some(2), Some(3), Some(4), None]);
 }
 
 #[test]

@@ -212,6 +212,12 @@ fn text(said: &Verdicts, done: &Done, dry_run: bool) -> String {
     if !refused.is_empty() {
         parts.push(table(&["", "NAME", "REFUSED"], refused));
     }
+    let skipped = done.people["skipped"].as_array().into_iter().flatten();
+    let skipped: Vec<[String; 3]> =
+        skipped.map(|step| ["kind", "name", "why"].map(|field| cell(&step[field]))).collect();
+    if !skipped.is_empty() {
+        parts.push(table(&["", "NAME", "SKIPPED"], skipped));
+    }
     let gone = done.people["missing_keys"].as_array().map_or(0, Vec::len);
     let gone = if gone > 0 { format!("; {gone} keys that are gone there end here") } else { String::new() };
     let sums = format!(

@@ -113,6 +113,10 @@ pub(super) struct NewKey {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
+    /// Addresses or networks that its requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+    #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
+    allowed_ips: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
     people: People,
@@ -175,6 +179,10 @@ pub(super) struct ChangedKey {
     #[arg(long)]
     #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
+    /// Addresses or networks that its requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+    #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
+    allowed_ips: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
     people: People,
@@ -256,6 +264,12 @@ const NONE: &str = "none";
 fn names<S: serde::Serializer>(names: &Vec<String>, serializer: S) -> Result<S::Ok, S::Error> {
     let is_lifted = names.iter().all(|name| name == NONE);
     (if is_lifted { &[] } else { names.as_slice() }).serialize(serializer)
+}
+
+/// Returns the JSON list for `--allowed-ips`, where `none` or an empty value removes the list.
+pub(super) fn allowed_ips(entries: Vec<String>) -> Value {
+    let is_removed = matches!(entries.as_slice(), [only] if only == NONE || only.is_empty());
+    if is_removed { Value::Array(Vec::new()) } else { entries.into() }
 }
 
 /// A name, where `none` is none.

@@ -5,7 +5,7 @@
 use super::Context;
 use super::client::{Call, Client, Endpoints};
 use super::failure::Failure;
-use super::output::cell;
+use super::output::{Output, cell};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -133,9 +133,21 @@ impl LoginArgs {
     }
 }
 
-/// Forgets the sign-in on this machine.
-pub(super) fn log_out(endpoints: &Endpoints) -> Result<(), Failure> {
-    keep(endpoints, None)
+/// Revokes this machine's sign-in and deletes it. It is deleted even if the gateway is unreachable, because the machine can be shared.
+pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Output) -> Result<(), Failure> {
+    let key = kept(endpoints);
+    keep(endpoints, None)?;
+    let Some(key) = key else {
+        return output.show(&json!({ "signed_out": false }), |_| "You are not signed in.".to_owned());
+    };
+    let client = Client::new(endpoints.clone(), Some(key), timeout)?;
+    let response: Value = client.json(Call::delete(&["sign-in"])).await.map_err(|failure| {
+        Failure::OutcomeUnknown(format!(
+            "The sign-in was deleted from this machine, but the gateway did not confirm that it is revoked: {failure}. \
+             If it was copied, ask an admin to revoke your sign-in key"
+        ))
+    })?;
+    output.show(&response, |_| "Signed out.".to_owned())
 }
 
 /// The key of a sign-in that has not ended.

@@ -237,7 +237,7 @@ enum Run {
     },
     /// Sign in at your company with the browser; commands then go on as you, until the sign-in ends.
     Login(login::LoginArgs),
-    /// Forget the sign-in on this machine.
+    /// Sign out: revoke this machine's sign-in on all nodes, and delete it locally.
     Logout,
     /// Show what your own API key may, what it has used and what is left; make and end keys of your own.
     Me(me::MeArgs),
@@ -391,7 +391,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             let client = Client::new(endpoints.clone(), Some("-".to_owned()), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: None }, &endpoints).await
         }
-        Run::Logout => login::log_out(&endpoints),
+        Run::Logout => login::log_out(&endpoints, timeout, Output::new(output)).await,
         Run::Me(args) => {
             let key = args.key()?.or_else(|| login::kept(&endpoints)).or_else(|| endpoints.dev_file("key"));
             let why = "no API key: `gateway login`, set TOKLIGENCE_API_KEY, or name a file with --key-file";

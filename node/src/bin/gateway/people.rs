@@ -56,6 +56,11 @@ pub(super) enum UserCommand {
         /// Its id, its name or its e-mail address.
         user: String,
     },
+    /// Unlink a user from its identity provider account and sign it out. The next sign-in with its verified email address links it again.
+    Unlink {
+        /// The user's ID, name or email address.
+        user: String,
+    },
     /// Remove a user, with all keys, for ever.
     Remove {
         /// Its id, its name or its e-mail address.
@@ -174,11 +179,17 @@ pub(super) struct MemberKeys {
     /// The regions that no request of the team leaves, as eu or eu,uk; empty for anywhere.
     #[arg(long, value_name = "REGIONS", value_delimiter = ',')]
     regions: Option<Vec<String>>,
+    /// Addresses or networks that the team's requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+    allowed_ips: Option<Vec<String>>,
 }
 
 impl MemberKeys {
     fn over(self, body: &mut Value) {
-        let Self { member_profile, member_models, member_priority, member_keys, regions } = self;
+        let Self { member_profile, member_models, member_priority, member_keys, regions, allowed_ips } = self;
+        if let Some(entries) = allowed_ips {
+            body["allowed_ips"] = super::key::allowed_ips(entries);
+        }
         if let Some(profile) = member_profile {
             body["member_profile"] = if profile == "none" { Value::Null } else { profile.into() };
         }
@@ -284,6 +295,13 @@ impl UserCommand {
                 tell_keys(context, &user).await?;
                 context.confirm("This removes the user, and nobody can say afterwards who it was", &user)?;
                 show(context, Call::post(&["users", &user, "forget"], &json!({}))).await
+            }
+            UserCommand::Unlink { user } => {
+                context.confirm(
+                    "The next account that signs in with this user's email address gets the user's role and keys",
+                    &user,
+                )?;
+                show(context, Call::post(&["users", &user, "unlink"], &json!({}))).await
             }
             UserCommand::Remove { user } => {
                 tell_keys(context, &user).await?;

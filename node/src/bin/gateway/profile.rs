@@ -15,6 +15,9 @@ pub(super) enum ProfileCommand {
     Set {
         /// Its name.
         profile: String,
+        /// Addresses or networks that requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
+        #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+        allowed_ips: Option<Vec<String>>,
         #[command(flatten)]
         limits: Limits,
     },
@@ -30,8 +33,12 @@ pub(super) enum ProfileCommand {
 impl ProfileCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
-            ProfileCommand::Set { profile, limits } => {
-                let set: Value = context.client.json(Call::put(&["profiles", &profile], &limits)).await?;
+            ProfileCommand::Set { profile, allowed_ips, limits } => {
+                let mut body = serde_json::to_value(limits).expect("limits are plain numbers");
+                if let Some(entries) = allowed_ips {
+                    body["allowed_ips"] = super::key::allowed_ips(entries);
+                }
+                let set: Value = context.client.json(Call::put(&["profiles", &profile], &body)).await?;
                 context.output.show(&set, |set| listed(std::slice::from_ref(set)))
             }
             ProfileCommand::List => {
@@ -49,7 +56,14 @@ impl ProfileCommand {
 fn listed(profiles: &[Value]) -> String {
     let rows = profiles.iter().map(|profile| {
         let count = |kind: &str| cell(&profile["had_by"][kind]);
-        [cell(&profile["name"]), limits(profile), count("keys"), count("users"), count("teams")]
+        [
+            cell(&profile["name"]),
+            limits(profile),
+            count("keys"),
+            count("users"),
+            count("teams"),
+            cell(&profile["allowed_ips"]),
+        ]
     });
-    table(&["PROFILE", "LIMITS", "KEYS", "USERS", "TEAMS"], rows)
+    table(&["PROFILE", "LIMITS", "KEYS", "USERS", "TEAMS", "ALLOWED IPS"], rows)
 }

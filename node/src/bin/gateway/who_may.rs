@@ -17,6 +17,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("user list", "get /users"),
     ("user show", "get /users/{user}"),
     ("user forget", "post /users/{user}/forget"),
+    ("user unlink", "post /users/{user}/unlink"),
     ("team", "post /teams"),
     ("team list", "get /teams"),
     ("team show", "get /teams/{team}"),

@@ -8,7 +8,7 @@ use crate::error::{AdminError, json};
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
-use ledger::model::ScopeKind;
+use ledger::model::{Credential, Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use store::identity::{Key, ListPage, OwnerRef, PAGE};
 
@@ -20,7 +20,8 @@ pub(in crate::admin) async fn keys_of(
 ) -> Result<Response, AdminError> {
     let person = admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await?;
     who.sees_owner(&person)?;
-    let stop = listed(&admin, ListPage { user: Some(person.scope.id), ..ListPage::default() }, |_| true).await?;
+    let own = ListPage { user: Some(person.scope.id), team: who.team()?, ..ListPage::default() };
+    let stop = listed(&admin, own, |_| true).await?;
     let mut stay = Vec::new();
     for (team, _) in admin.identity.teams_of(person.scope.id).await? {
         if who.sees(Some(team)).is_ok() {
@@ -55,4 +56,22 @@ pub(in crate::admin) async fn forget(
     remove::<Users>(State(admin.clone()), who.clone(), PathName(id.clone())).await?;
     admin.identity.forget_person(&person, &who.actor).await?;
     show::<Users>(State(admin), who, PathName(id)).await
+}
+
+/// Removes a user's link to an identity provider account, and revokes the user's sign-ins and tokens. The next sign-in with the user's
+/// verified email address creates a new link.
+pub(in crate::admin) async fn unlink(
+    State(admin): State<Admin>,
+    who: Who,
+    PathName(which): PathName,
+) -> Result<Response, AdminError> {
+    let user = admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await?;
+    let keys = admin.identity.sign_in_keys(user.scope.id).await?.into_iter();
+    let keys: Vec<Credential> = keys.map(|id| Credential::Scope(Scope { kind: ScopeKind::Key, id })).collect();
+    if !keys.is_empty() {
+        admin.keys.revoke(keys, None).await?;
+        admin.identity.drop_revoked();
+    }
+    admin.identity.unlink_user(&user, &who.actor).await?;
+    show::<Users>(State(admin), who, PathName(hex::encode(user.scope.id))).await
 }

@@ -7,6 +7,7 @@ use super::{Person, may_give, profile, shown};
 use crate::admin::Admin;
 use crate::admin::fields::{Fields, time};
 use crate::admin::keys::{self, KeyView};
+use crate::admin::permissions;
 use crate::admin::who::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -14,10 +15,10 @@ use axum::response::Response;
 use http::StatusCode;
 use ledger::model::ScopeKind;
 use serde_json::{Map, Value, json as value};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use store::identity::{
     Key, KeyChange, KeyHash, ListPage, MemberKeysChange, Owner, OwnerChange, PAGE, Role, Source, StoreError, Taken,
-    TakenKey, TakenOwner,
+    TakenKey, TakenOwner, hashed_origin,
 };
 use store::written::moment;
 
@@ -40,7 +41,15 @@ pub(in crate::admin) async fn sync(
     if !keys.is_empty() {
         who.root("only a root_admin brings keys along")?;
     }
-    let mut sync = Sync { admin: &admin, who: &who, from, steps: Vec::new(), taken: Vec::new(), ids: HashMap::new() };
+    let mut sync = Sync {
+        admin: &admin,
+        who: &who,
+        from,
+        steps: Vec::new(),
+        taken: Vec::new(),
+        ids: HashMap::new(),
+        removed: HashSet::new(),
+    };
     for (kind, rows) in [(ScopeKind::Team, teams), (ScopeKind::User, users)] {
         sync.owners(kind, rows, suspend_missing).await?;
     }
@@ -59,6 +68,7 @@ pub(in crate::admin) async fn sync(
     let body = value!({
         "done": is_done, "made": count("make"), "changed": count("change"), "suspended": count("suspend"),
         "same": count("same"), "refused": count("refuse"), "missing_keys": missing,
+        "skipped": steps.iter().filter(|step| step.did == "same" && step.why.is_some()).map(Step::shown).collect::<Vec<_>>(),
         "steps": steps.iter().filter(|step| step.did != "same").map(Step::shown).collect::<Vec<_>>(),
     });
     Ok(json(StatusCode::OK, &body))
@@ -77,6 +87,11 @@ struct Step {
 }
 
 impl Step {
+    /// Returns a row that the import leaves out, with the reason.
+    fn skipped(kind: &'static str, at: usize, name: String, why: &str) -> Self {
+        Self { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: Some(why.to_owned()) }
+    }
+
     fn shown(&self) -> Value {
         let changes = self.changes.iter().map(|(field, [was, now])| value!({ "field": field, "was": was, "now": now }));
         value!({
@@ -96,6 +111,8 @@ struct Sync<'a> {
     taken: Vec<(usize, Taken)>,
     /// Teams and people by what they are called there.
     ids: HashMap<(ScopeKind, String), [u8; 16]>,
+    /// The source IDs of teams and users that were removed here. An import does not bring them or their keys back.
+    removed: HashSet<(ScopeKind, String)>,
 }
 
 /// A row, and what is known of it.
@@ -118,13 +135,24 @@ impl Sync<'_> {
         let names: HashMap<&str, &Owner> = known.iter().map(|owner| (owner.name.as_str(), owner)).collect();
         let mails: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.email.as_deref()?, owner))).collect();
-        let mut met = std::collections::HashSet::new();
+        let removed = self.admin.identity.removed_origins(kind).await?;
+        let mut met = HashSet::new();
         for (at, fields) in rows.into_iter().enumerate() {
             let row = self.row(fields);
             let text = |field: &str| row.fields.get(field).and_then(Value::as_str).unwrap_or_default();
             let (name, email) = (text("name").to_owned(), text("email").to_lowercase());
             let by_origin = row.origin.as_deref().and_then(|origin| origins.get(origin));
             let found = by_origin.or_else(|| mails.get(email.as_str())).or_else(|| names.get(name.as_str())).copied();
+            let is_removed = |origin: &&str| removed.contains(&hashed_origin(origin));
+            // An admin can create the user again, with the same address.
+            let is_recreated = by_origin.is_some() || mails.contains_key(email.as_str());
+            if let Some((_, there)) = row.origin.as_deref().filter(is_removed).and_then(|origin| origin.split_once(':'))
+                && !is_recreated
+            {
+                self.removed.insert((kind, there.to_owned()));
+                self.steps.push(Step::skipped(store::written::kind(kind), at, name, "it was removed here"));
+                continue;
+            }
             let id = found.map_or_else(new_id, |owner| Ok(owner.scope.id))?;
             if let Some(there) = row.origin.as_deref().and_then(|origin| origin.split_once(':')) {
                 self.ids.insert((kind, there.1.to_owned()), id);
@@ -132,6 +160,9 @@ impl Sync<'_> {
             let twice = !met.insert(id);
             let read = if twice {
                 Err(AdminError::invalid("name", "stands in two rows"))
+            } else if by_origin.is_none() && found.is_some_and(|user| is_namesake(user, &email)) {
+                let problem = "belongs to a user who signs in with another email address. Use a different name, or update that user's address first";
+                Err(AdminError::invalid("name", problem))
             } else {
                 self.owner(kind, &row, found).await
             };
@@ -214,6 +245,12 @@ impl Sync<'_> {
     ) -> Result<(OwnerChange, BTreeMap<String, [Value; 2]>), AdminError> {
         let now = found.map(shown).unwrap_or_default();
         let (mut left, mut changes) = differences(row, found.and_then(|owner| owner.source.as_ref()), &now);
+        if self.names_removed(&left, "team", ScopeKind::Team) {
+            // Without its team, a new user's keys would have no budget.
+            left.remove("team");
+            changes.remove("team");
+            left.extend(found.is_none().then(|| ("suspended".to_owned(), true.into())));
+        }
         // Somebody of the same document has no name yet.
         let team = self.take_id(&mut left, "team", ScopeKind::Team);
         let mut fields = Fields::of_object(left);
@@ -230,7 +267,7 @@ impl Sync<'_> {
             may_give(self.admin, self.who, role)?;
         }
         if let Some(owner) = found.filter(|_| !changes.is_empty()) {
-            self.who.may_change_owner(owner)?;
+            permissions::change_owner(self.admin, self.who, owner).await?;
         }
         if let Some(team) = &team
             && found.is_some_and(|owner| owner.team == Some(*team))
@@ -245,6 +282,7 @@ impl Sync<'_> {
             role: person.role,
             members: MemberKeysChange::default(),
             regions: None,
+            allowed_ips: None,
             team,
             limits,
             tag,
@@ -252,7 +290,15 @@ impl Sync<'_> {
             suspended,
             version: None,
         };
+        if let Some(owner) = found {
+            permissions::change_team_access(self.admin, self.who, owner, &change).await?;
+        }
         Ok((change, changes))
+    }
+
+    /// Returns whether a row's field refers to a team or a user that was removed here.
+    fn names_removed(&self, fields: &Map<String, Value>, field: &str, kind: ScopeKind) -> bool {
+        fields.get(field).and_then(Value::as_str).is_some_and(|id| self.removed.contains(&(kind, id.to_owned())))
     }
 
     /// The id of a team or a user that a row names as it is called there.
@@ -290,6 +336,12 @@ impl Sync<'_> {
             }
             let (row, found) = (self.row(fields), known.get(&hash));
             let name = row.fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+            let has_removed_owner = self.names_removed(&row.fields, "user", ScopeKind::User)
+                || self.names_removed(&row.fields, "team", ScopeKind::Team);
+            if found.map_or(has_removed_owner, |key| key.disabled || has_removed_owner) {
+                self.steps.push(Step::skipped("key", at, name, "its user or team was removed here"));
+                continue;
+            }
             let mut step = Step { kind: "key", at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
             let place = self.steps.len();
             match self.key(&row, found).await {
@@ -320,7 +372,7 @@ impl Sync<'_> {
             }
             self.steps.push(step);
         }
-        let met: std::collections::HashSet<[u8; 16]> = known.values().map(|key| key.caller.key_id).collect();
+        let met: HashSet<[u8; 16]> = known.values().map(|key| key.caller.key_id).collect();
         let missing = all_keys(self.admin).await?.into_iter();
         let missing =
             missing.filter(|key| self.comes_from_there(key.source.as_ref()) && !met.contains(&key.caller.key_id));
@@ -354,6 +406,11 @@ impl Sync<'_> {
         }
         Ok((change, changes))
     }
+}
+
+/// Returns whether a row matched a user only by a name that the user's team lead or the user can choose.
+fn is_namesake(user: &Owner, email: &str) -> bool {
+    user.is_linked && !email.is_empty() && user.email.as_deref() != Some(email)
 }
 
 /// What a row says that it did not say the last time, and what of that is not so.

@@ -88,7 +88,7 @@ async fn each_role_may_do_what_it_may_and_nothing_else() {
 /// The address of a route, of things that are there once they were made.
 fn filled(path: &str) -> String {
     let path = path.replace("{*model}", "m").replace("{scope}", "key:key").replace(['{', '}'], "");
-    format!("{}{path}", table::ROOT)
+    format!("{}{path}", crate::admin::route::ROOT)
 }
 
 #[tokio::test]
@@ -264,6 +264,7 @@ async fn every_change_is_noted_once_with_who_made_it() {
         ("post /config/rollback", "/config/rollback", json!({ "to": 1 }), "config.rollback"),
         ("put /config", "/config", json!({ "models": {}, "aliases": {} }), "config.apply"),
         ("delete /keys/{key}", "/keys/key", Value::Null, "key.revoke"),
+        ("post /users/{user}/unlink", "/users/user/unlink", Value::Null, "user.unlink"),
         ("delete /users/{user}", "/users/user", Value::Null, "user.remove"),
         ("post /users/{user}/forget", "/users/user/forget", Value::Null, "user.forget"),
         ("delete /teams/{team}", "/teams/team", Value::Null, "team.remove"),
@@ -271,7 +272,7 @@ async fn every_change_is_noted_once_with_who_made_it() {
         let events = async || root(&fixture, "GET", "/audit", Value::Null).await.body["events"].take();
         let before = events().await.as_array().unwrap().len();
         let method = route.split(' ').next().unwrap().to_uppercase();
-        let done = ask(&fixture, &admin, &method, &format!("{}{path}", table::ROOT), &[], body).await;
+        let done = ask(&fixture, &admin, &method, &format!("{}{path}", crate::admin::route::ROOT), &[], body).await;
         assert!(done.status < 300, "{route}: {}", done.body);
         let events = events().await;
         assert_eq!(events.as_array().unwrap().len(), before + 1, "{route}");
@@ -339,7 +340,7 @@ async fn the_document_names_every_route_and_every_field() {
     assert_eq!(document, openapi::document());
     let mut operations = 0;
     for route in table::routes() {
-        let shown = format!("{}{}", table::ROOT, route.path.replace("{*", "{"));
+        let shown = format!("{}{}", crate::admin::route::ROOT, route.path.replace("{*", "{"));
         let operation = &document["paths"][&shown][route.method];
         assert_eq!(operation["summary"], route.summary);
         operations += 1;

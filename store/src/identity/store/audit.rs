@@ -4,36 +4,65 @@ use super::{PAGE, Store, StoreError, commit};
 use crate::db::Change;
 use crate::db::sql::sql;
 use crate::identity::key::parse_id;
+use crate::identity::scopes::Role;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::fmt;
 
-/// Who makes a change, as people read it.
+/// The author of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Actor(String);
+pub struct Actor {
+    /// The name in the audit log.
+    name: String,
+    /// The role that the actor uses. The gateway's own changes have none.
+    role: Option<Role>,
+}
 
 impl Actor {
     /// The holder of the configured admin key.
     pub fn root() -> Self {
-        Self("admin key".to_owned())
+        Self { name: "admin key".to_owned(), role: Some(Role::RootAdmin) }
     }
 
     /// The node itself.
     pub fn node() -> Self {
-        Self("node".to_owned())
+        Self { name: "node".to_owned(), role: None }
     }
 
-    /// An admin with a key of their own.
+    /// Returns an actor for a change that the gateway makes because of a key's request or a sign-in.
     pub fn user(name: &str, key_prefix: &str) -> Self {
-        Self(format!("{name} ({key_prefix})"))
+        Self { name: format!("{name} ({key_prefix})"), role: None }
+    }
+
+    /// Returns the actor with the role that it uses.
+    #[must_use]
+    pub fn with_role(self, role: Role) -> Self {
+        Self { role: Some(role), ..self }
+    }
+
+    pub(super) fn role(&self) -> Option<Role> {
+        self.role
+    }
+
+    pub(super) fn is_admin(&self) -> bool {
+        self.role.is_some_and(Role::is_admin)
+    }
+
+    pub(super) fn is_lead(&self) -> bool {
+        self.role == Some(Role::TeamLead)
+    }
+
+    /// Returns the role that is stored as the origin of the actor's changes.
+    pub(super) fn stored_role(&self) -> Role {
+        self.role.unwrap_or(Role::GatewayUser)
     }
 }
 
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.name)
     }
 }
 
@@ -113,7 +142,7 @@ async fn insert(
     let insert = sql("INSERT INTO audit_events (at, actor, action, target_kind, target_id, target_name, detail) \
                       VALUES ($1, $2, $3, $4, $5, $6, $7)")
     .bind(wall_us())
-    .bind(actor.0.as_str())
+    .bind(actor.name.as_str())
     .bind(action)
     .bind(target.kind)
     .bind(target.id)

@@ -4,6 +4,7 @@ use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, commit};
 use crate::db::Change;
 use crate::db::sql::{sql, sql_of};
+use crate::identity::key::hashed_origin;
 use crate::identity::people::Owner;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -21,9 +22,11 @@ impl Store {
         if person.scope.is_named_person() {
             names.extend(person.name.rsplit_once(" (").map(|(said, _)| said.to_owned()));
         }
+        // An origin can contain the email address. Its hash is enough to keep a later import from creating the user again.
+        let origin = person.source.as_ref().map(|source| hashed_origin(&source.origin));
         let clear =
-            "UPDATE users SET name = $2, email = NULL, tag = NULL, origin = NULL, origin_said = NULL WHERE id = $1";
-        change.run(sql(clear).bind(user).bind(left.as_str())).await?;
+            "UPDATE users SET name = $2, email = NULL, tag = NULL, origin = $3, origin_said = NULL WHERE id = $1";
+        change.run(sql(clear).bind(user).bind(left.as_str()).bind(origin.as_deref())).await?;
         // Keys are often called after who has them.
         for row in change.all(sql("SELECT id, name FROM api_keys WHERE user_id = $1").bind(user)).await? {
             let key: [u8; 16] = row.bytes("id")?;

@@ -1,5 +1,6 @@
 //! Keys in SQL.
 
+use super::admin_settings::{self, Update};
 use super::audit::{self, Actor, Target};
 use super::rows::{self, Found, LIMIT_COLUMNS};
 use super::{
@@ -7,9 +8,12 @@ use super::{
 };
 use crate::db::Change;
 use crate::db::sql::{Query, Row, insertion, sql, sql_among, sql_of};
+use crate::identity::admin_settings::AdminSettings;
+use crate::identity::delegation::Delegation;
 use crate::identity::key::{Key, KeyChange, KeyRef, NewKey};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::record::Record;
+use crate::identity::scopes::Role;
 use crate::identity::secret::{KeyHash, Secret};
 use base::clock::agreed_us;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
@@ -22,8 +26,8 @@ impl Store {
         let mut found = HashMap::with_capacity(hashes.len());
         let wanted: HashSet<&KeyHash> = hashes.iter().collect();
         let query = sql_among(
-            "SELECT * FROM callers_with_regions WHERE key_hash IN ({}) UNION ALL \
-             SELECT * FROM callers_with_regions WHERE previous_hash IN ({})",
+            "SELECT * FROM callers_with_access WHERE key_hash IN ({}) UNION ALL \
+             SELECT * FROM callers_with_access WHERE previous_hash IN ({})",
             hashes.iter().map(|hash| hash.0),
         );
         for row in self.all(query).await? {
@@ -52,7 +56,7 @@ impl Store {
         });
         let earlier = earlier.collect::<Result<Vec<_>, StoreError>>()?;
         let ids = earlier.iter().map(|(id, ..)| *id);
-        let rows = self.all(sql_among("SELECT * FROM callers_with_regions WHERE id IN ({})", ids)).await?;
+        let rows = self.all(sql_among("SELECT * FROM callers_with_access WHERE id IN ({})", ids)).await?;
         let mut found = Vec::new();
         for row in rows {
             let id: [u8; 16] = row.bytes("id")?;
@@ -85,7 +89,7 @@ impl Store {
         let mut found = Vec::new();
         for some in hashes.chunks(PAGE as usize) {
             let query =
-                sql_among("SELECT * FROM callers_with_regions WHERE key_hash IN ({})", some.iter().map(|hash| hash.0));
+                sql_among("SELECT * FROM callers_with_access WHERE key_hash IN ({})", some.iter().map(|hash| hash.0));
             for row in self.all(query).await? {
                 found.push((rows::hashes(&row)?.0, rows::key(&row)?));
             }
@@ -122,7 +126,7 @@ impl Store {
         limit: u64,
     ) -> Result<Vec<(KeyHash, Record, Option<(KeyHash, u64)>)>, StoreError> {
         let query = sql(
-            "SELECT * FROM callers_with_regions WHERE key_hash > $1 AND revoked_at IS NULL AND disabled_at IS NULL \
+            "SELECT * FROM callers_with_access WHERE key_hash > $1 AND revoked_at IS NULL AND disabled_at IS NULL \
                          ORDER BY key_hash LIMIT $2",
         )
         .bind(after.map_or(&[][..], |hash| &hash.0[..]))
@@ -257,10 +261,15 @@ pub(super) async fn insert_key(
     owners_exist(change, new).await?;
     let profile = some(&new.profile);
     let limits = profiles::bound(change, [None, profile], &LimitsChange::default(), new.limits).await?;
-    let new = NewKey { limits, ..new.clone() };
+    let settings = admin_settings::initial(&new.restrictions(), actor);
+    // A key that the node creates for its operator, such as the dev key, has the same standing as a root admin's.
+    let creator = new.delegation.creator.or(actor.role()).unwrap_or(Role::RootAdmin);
+    let delegation = Delegation { creator: Some(creator), ..new.delegation };
+    let new = NewKey { limits, delegation, ..new.clone() };
     let insert = sql("INSERT INTO api_keys (id, key_hash, key_prefix, name, user_id, team_id, scopes, models, \
-                      created_at, expires_at, tag, profile, suspended_at, people_by, people_profile) \
-                      VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)")
+                      created_at, expires_at, tag, profile, suspended_at, people_by, people_profile, \
+                      allowed_ips, admin_settings, creator_role, role_limit, team_fixed, models_bounded, fallback_priority) \
+                      VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)")
     .bind(id)
     .bind(hash.0)
     .bind(prefix)
@@ -276,7 +285,7 @@ pub(super) async fn insert_key(
     .bind(new.suspended_at)
     .bind(some(&new.people_by))
     .bind(some(&new.people_profile));
-    change.run(insert).await?;
+    change.run(with_access(insert, &new, &settings)).await?;
     change.run(metadata(hash, &new, 1, now, now)).await?;
     outbox::limits_changed(change, scope(id), 1).await?;
     note(change, actor, "key.create", id, &new.name, &detail(&new)).await
@@ -303,8 +312,17 @@ pub(super) async fn update_key(
     }
     owners_exist(change, &new).await?;
     let id = old.caller.key_id;
+    if let Some(user) = old.caller.user.filter(|user| new.user != Some(*user)) {
+        admin_settings::check_key_leaves_user(change, user, actor).await?;
+    }
+    let was = KeyChange::default().over(&old, now);
+    let restrictions =
+        Update { settings: &old.admin_settings, old: was.restrictions(), new: new.restrictions(), user_role: None };
+    let settings = restrictions.apply(change, actor, |name| asked.sets(name)).await?;
     let update = sql("UPDATE api_keys SET name = $2, user_id = $3, team_id = $4, scopes = $5, models = $6, \
-                      expires_at = $7, tag = $8, profile = $9, suspended_at = $10, people_by = $11, people_profile = $12 WHERE id = $1")
+                      expires_at = $7, tag = $8, profile = $9, suspended_at = $10, people_by = $11, people_profile = $12, \
+                      allowed_ips = $13, admin_settings = $14, creator_role = $15, role_limit = $16, team_fixed = $17, \
+                      models_bounded = $18, fallback_priority = $19 WHERE id = $1")
     .bind(id)
     .bind(new.name.as_str())
     .bind(new.user)
@@ -317,16 +335,52 @@ pub(super) async fn update_key(
     .bind(new.suspended_at)
     .bind(some(&new.people_by))
     .bind(some(&new.people_profile));
-    change.run(update).await?;
+    change.run(with_access(update, &new, &settings)).await?;
+    if old.is_of_sign_in() && actor.is_admin() {
+        // Tokens that were issued before this change must not undo it.
+        change
+            .run(sql("UPDATE api_keys SET claims_after = $2 WHERE id = $1").bind(id).bind(now / 1_000_000 + 1))
+            .await?;
+    }
     let version = old.version + 1;
     change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hashes.0.0)).await?;
     change.run(metadata(&hashes.0, &new, version, old.created_at, now)).await?;
     outbox::limits_changed(change, scope(id), version).await?;
-    let was = detail(&KeyChange::default().over(&old, now));
     if !asked.limits.beyond_profile {
-        note(change, actor, "key.update", id, &new.name, &audit::with_before(detail(&new), &was)).await?;
+        note(change, actor, "key.update", id, &new.name, &audit::with_before(detail(&new), &detail(&was))).await?;
     }
     Ok((id, [Some(hashes.0), hashes.1].into_iter().flatten().collect()))
+}
+
+/// Binds a key's allow-list, admin settings and delegation.
+fn with_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
+    let Delegation { creator, role_limit, team_fixed, models_bounded, fallback_priority } = key.delegation;
+    query
+        .bind(key.allowed_ips.encode().as_deref())
+        .bind(settings.encode().as_str())
+        .bind(creator.map(Role::as_str))
+        .bind(role_limit.map(Role::as_str))
+        .bind(team_fixed.then_some(1_u64))
+        .bind(models_bounded.then_some(1_u64))
+        .bind(fallback_priority.map(|priority| u64::from(priority.0)))
+}
+
+/// Replaces the hash by which a key is found, with no overlap, and audits it under this action.
+pub(super) async fn replace_hash(
+    change: &mut Change,
+    id: [u8; 16],
+    hash: &KeyHash,
+    actor: &Actor,
+    action: &'static str,
+) -> Result<(), StoreError> {
+    let now = agreed_us();
+    let row = locked(change, &KeyRef::Id(id)).await?;
+    let key = rows::key(&row)?;
+    change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(rows::hashes(&row)?.0.0)).await?;
+    change.run(sql("UPDATE api_keys SET key_hash = $2 WHERE id = $1").bind(id).bind(hash.0)).await?;
+    change.run(metadata(hash, &KeyChange::default().over(&key, now), key.version + 1, key.created_at, now)).await?;
+    note(change, actor, action, id, &key.caller.key_name, &json!({})).await?;
+    outbox::limits_changed(change, scope(id), key.version + 1).await
 }
 
 /// What a key may do.
@@ -347,8 +401,8 @@ fn by(which: &KeyRef) -> Query {
 }
 
 /// Keys by a condition that is made of constants.
-fn keys_where(condition: &str) -> Query {
-    sql_of(format!("SELECT * FROM callers_with_regions WHERE {condition}"))
+pub(super) fn keys_where(condition: &str) -> Query {
+    sql_of(format!("SELECT * FROM callers_with_access WHERE {condition}"))
 }
 
 /// A text as it is kept, where an empty one is none.
@@ -427,6 +481,7 @@ fn detail(key: &NewKey) -> serde_json::Value {
         "scopes": key.scopes.names().collect::<Vec<_>>(), "models": key.models, "tag": some(&key.tag),
         "expires_at": key.expires_at, "profile": some(&key.profile), "suspended_at": key.suspended_at,
         "people_by": some(&key.people_by), "people_profile": some(&key.people_profile),
+        "allowed_ips": key.allowed_ips,
     })
 }
 

@@ -2,11 +2,14 @@
 //!
 //! Every change is one transaction: the row, what the ledger is still to get of it, and who did it.
 
+mod access;
+mod admin_settings;
 mod audit;
 mod day_use;
 mod extras;
 mod forget;
 mod keys;
+mod linking;
 mod model_quotas;
 mod once;
 mod outbox;
@@ -33,6 +36,7 @@ pub use taking_over::{Taken, TakenKey, TakenOwner};
 
 use crate::db::sql::{Query, Row, Value, sql};
 use crate::db::{Change, Database};
+use crate::identity::vouched::SignInRejection;
 use sqlx::error::ErrorKind;
 use std::time::Duration;
 
@@ -110,6 +114,12 @@ pub enum StoreError {
         /// The present version.
         now: u64,
     },
+    /// A sign-in or a token is rejected.
+    #[error("{}", .0.message())]
+    SignIn(SignInRejection),
+    /// The actor's role does not allow the change.
+    #[error("{0}")]
+    Forbidden(String),
     /// There is no such thing.
     #[error("{0} not found")]
     NotFound(&'static str),
@@ -140,6 +150,12 @@ pub enum StoreError {
 impl StoreError {
     pub(super) fn invalid(field: &'static str, problem: impl Into<String>) -> Self {
         Self::Invalid { field, problem: problem.into() }
+    }
+}
+
+impl From<SignInRejection> for StoreError {
+    fn from(rejection: SignInRejection) -> Self {
+        Self::SignIn(rejection)
     }
 }
 

@@ -1,10 +1,13 @@
 //! Quotas for some models in SQL: a column of their key, user or team, whose version they share.
 
 use super::audit::{self, Actor, Target};
-use super::{Store, StoreError, commit, outbox, rows};
+use super::{Store, StoreError, admin_settings, commit, outbox, rows};
+use crate::db::Change;
 use crate::db::sql::sql_of;
+use crate::identity::limits::Limits;
 use crate::identity::limits::LimitsChange;
 use crate::identity::model_quotas;
+use crate::identity::scopes::Role;
 use crate::written;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
@@ -44,6 +47,9 @@ impl Store {
         let row = change.first(lock.bind(of.id)).await?.ok_or(StoreError::NotFound(written::kind(of.kind)))?;
         let mut all = rows::model_quotas(&row, "")?;
         let [old, new] = model_quotas::set(&mut all, of, models, asked, wall_us())?;
+        if of.kind != ScopeKind::Team {
+            record_origin(&mut change, of, models, [&old, &new], asked, actor).await?;
+        }
         let update = sql_of(format!("UPDATE {table} SET model_quotas = $2 WHERE id = $1"));
         change.run(update.bind(of.id).bind(model_quotas::written(&all).as_deref())).await?;
         outbox::raise_version(&mut change, of).await?;
@@ -69,4 +75,31 @@ impl Store {
         }
         Ok(None)
     }
+}
+
+/// Records an admin's quotas for a group of models, and rejects a lead's change that loosens them.
+async fn record_origin(
+    change: &mut Change,
+    owner: Scope,
+    models: &[String],
+    [old, new]: [&Limits; 2],
+    asked: &LimitsChange,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    let table = table(owner.kind);
+    let role = if owner.kind == ScopeKind::User { "role" } else { "CAST(NULL AS TEXT) AS role" };
+    let query = sql_of(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
+    let row = change.first(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(written::kind(owner.kind)))?;
+    let mut settings = admin_settings::read(&row, "suspended_at")?;
+    let prefix = format!("{}\n", model_quotas::normalize(models).join("\n"));
+    if actor.is_lead() {
+        let is_lead = rows::optional_role(&row, "role")? == Some(Role::TeamLead);
+        let mut binding = settings.clone();
+        binding.record_limits(&prefix, old, |_| is_lead);
+        binding.check_limits(&prefix, old, new)?;
+    }
+    settings.record_limits(&prefix, new, |name| actor.is_admin() && asked.sets(name));
+    let update = sql_of(format!("UPDATE {table} SET admin_settings = $2 WHERE id = $1"));
+    change.run(update.bind(owner.id).bind(settings.encode().as_str())).await?;
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::audit::Actor;
 use super::people::{in_the_way, insert};
-use super::{Store, StoreError, commit};
+use super::{Store, StoreError, commit, rows};
 use crate::db::sql::sql;
 use crate::identity::key::{NAME_CHARS_MAX, fitting_name};
 use crate::identity::people::{NewOwner, Owner};
@@ -57,14 +57,22 @@ impl Store {
         user: [u8; 16],
         named: &str,
     ) -> Result<Option<Owner>, StoreError> {
-        let own = sql("SELECT t.id, t.name FROM api_keys AS k JOIN teams AS t ON t.id = k.team_id WHERE k.id = $1");
-        let teams = match self.database.first(own.bind(key)).await? {
-            Some(row) => vec![(row.bytes("id")?, row.text("name")?)],
+        let query = sql("SELECT k.team_id, k.team_fixed, k.fallback_priority, t.name FROM api_keys AS k \
+                         LEFT JOIN teams AS t ON t.id = k.team_id WHERE k.id = $1");
+        let Some(row) = self.database.first(query.bind(key)).await? else { return Ok(None) };
+        let teams = match row.optional_bytes("team_id")? {
+            Some(team) => vec![(team, row.text("name")?)],
+            None if row.optional_whole("team_fixed")?.is_some() => Vec::new(),
             None => self.teams_of(user).await?,
         };
-        match teams.into_iter().find(|(id, name)| name == named || hex::encode(id) == named) {
-            Some((id, _)) => self.find_owner(Scope { kind: ScopeKind::Team, id }).await,
-            None => Ok(None),
+        let Some((id, _)) = teams.into_iter().find(|(id, name)| name == named || hex::encode(id) == named) else {
+            return Ok(None);
+        };
+        let mut team = self.find_owner(Scope { kind: ScopeKind::Team, id }).await?;
+        if let Some(team) = &mut team {
+            // A priority from the user's other team does not carry over to a team that has none.
+            team.members.priority = team.members.priority.or(rows::optional_priority(&row, "fallback_priority")?);
         }
+        Ok(team)
     }
 }

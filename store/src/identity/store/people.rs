@@ -1,5 +1,6 @@
 //! Users and teams in SQL.
 
+use super::admin_settings::{self, Update};
 use super::audit::{self, Actor, Target};
 use super::keys::some;
 use super::rows::{self, LIMIT_COLUMNS};
@@ -10,8 +11,9 @@ use crate::db::Change;
 use crate::db::sql::{Query, Row, insertion, sql, sql_among, sql_of};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::people::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
+use crate::identity::scopes::Role;
 use crate::written;
-use base::clock::wall_us;
+use base::clock::{agreed_us, wall_us};
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -24,7 +26,8 @@ static USERS: LazyLock<String> = LazyLock::new(|| {
 });
 static TEAMS: LazyLock<String> = LazyLock::new(|| {
     let from = "FROM teams AS t LEFT JOIN tenant_limits ON scope_kind = 'team' AND scope_id = t.id";
-    format!("SELECT t.*, {} {from}", *LIMIT_COLUMNS)
+    let profile = "(SELECT allowed_ips FROM limit_profiles WHERE name = t.profile) AS profile_allowed_ips";
+    format!("SELECT t.*, {}, {profile} {from}", *LIMIT_COLUMNS)
 });
 
 impl Store {
@@ -176,16 +179,21 @@ pub(super) async fn insert(change: &mut Change, id: [u8; 16], new: &NewOwner, ac
     let insert = sql(match new.kind {
         ScopeKind::Team => {
             "INSERT INTO teams (id, name, version, created_at, updated_at, profile, suspended_at, tag, member_profile, member_models, \
-             member_priority, member_keys, regions) VALUES ($1, $2, 1, $3, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+             member_priority, member_keys, regions, allowed_ips) VALUES ($1, $2, 1, $3, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)"
         }
         _ => {
-            "INSERT INTO users (id, name, version, created_at, updated_at, profile, suspended_at, tag, email, role, team_id) \
-             VALUES ($1, $2, 1, $3, $3, $4, $5, $6, $7, $8, $9)"
+            "INSERT INTO users (id, name, version, created_at, updated_at, profile, suspended_at, tag, email, role, team_id, \
+             admin_settings, creator_role, email_set_by) VALUES ($1, $2, 1, $3, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11)"
         }
     });
     let insert = insert.bind(scope.id).bind(new.name.as_str()).bind(wall_us()).bind(profile).bind(new.suspended_at);
     let insert = insert.bind(some(&new.tag));
-    change.run(with_person(insert, new)).await?;
+    let mut insert = with_person(insert, new);
+    if new.kind == ScopeKind::User {
+        let settings = admin_settings::initial(&new.restrictions(), actor);
+        insert = insert.bind(settings.encode().as_str()).bind(actor.stored_role().as_str());
+    }
+    change.run(insert).await?;
     set_limits(change, scope, &limits, 1).await?;
     note(change, actor, "create", scope, &new.name, &detail(new)).await
 }
@@ -212,7 +220,7 @@ pub(super) async fn update(
     let update = sql(match kind {
         ScopeKind::Team => {
             "UPDATE teams SET name = $3, updated_at = $4, profile = $5, suspended_at = $6, tag = $7, member_profile = $8, \
-             member_models = $9, member_priority = $10, member_keys = $11, regions = $12, version = version + 1 \
+             member_models = $9, member_priority = $10, member_keys = $11, regions = $12, allowed_ips = $13, version = version + 1 \
              WHERE id = $1 AND version = $2 AND disabled_at IS NULL"
         }
         _ => {
@@ -223,6 +231,9 @@ pub(super) async fn update(
     let update = update.bind(old.scope.id).bind(old.version).bind(new.name.as_str()).bind(wall_us());
     let update = update.bind(profile.as_deref()).bind(new.suspended_at).bind(some(&new.tag));
     untouched(change.run(with_person(update, &new)).await?, old.version)?;
+    if kind == ScopeKind::User {
+        record_origin(change, &old, &new, asked, actor).await?;
+    }
     if asked.team.is_some() && new.team != old.team && !asked.keeps_teams {
         change.run(sql("DELETE FROM more_teams WHERE user_id = $1").bind(old.scope.id)).await?;
     }
@@ -231,6 +242,32 @@ pub(super) async fn update(
         note(change, actor, "update", old.scope, &new.name, &audit::with_before(detail(&new), &was)).await?;
     }
     Ok(old.scope.id)
+}
+
+/// Stores who set a user's restrictions and email address, and keeps older tokens from undoing an admin's change of role or team.
+async fn record_origin(
+    change: &mut Change,
+    old: &Owner,
+    new: &NewOwner,
+    asked: &OwnerChange,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    let restrictions = Update {
+        settings: &old.admin_settings,
+        old: old.as_new().restrictions(),
+        new: new.restrictions(),
+        user_role: Some(old.role),
+    };
+    let settings = restrictions.apply(change, actor, |name| asked.sets(name)).await?;
+    let sets_email = new.email != old.email || asked.email.is_some() && actor.is_admin();
+    let email_set_by = if sets_email { Some(actor.stored_role()) } else { old.email_set_by };
+    let changes_rights = actor.is_admin() && (new.role != old.role || new.team != old.team);
+    let update = sql(
+        "UPDATE users SET admin_settings = $2, email_set_by = $3, claims_after = coalesce($4, claims_after) WHERE id = $1",
+    );
+    let update = update.bind(old.scope.id).bind(settings.encode().as_str()).bind(email_set_by.map(Role::as_str));
+    change.run(update.bind(changes_rights.then(|| agreed_us() / 1_000_000 + 1))).await?;
+    Ok(())
 }
 
 /// What a user or a team may do.
@@ -251,6 +288,7 @@ fn with_person(query: Query, new: &NewOwner) -> Query {
                 .bind(priority.map(|priority| u64::from(priority.0)))
                 .bind(Some(*most).filter(|most| *most > 0))
                 .bind(regions.as_deref())
+                .bind(new.allowed_ips.encode().as_deref())
         }
         _ => query.bind(new.email.as_deref()).bind(new.role.as_str()).bind(new.team),
     }
@@ -303,7 +341,9 @@ fn by(kind: ScopeKind, which: &OwnerRef) -> Query {
     match which {
         OwnerRef::Id(id) => sql_of(format!("{select} WHERE id = $1")).bind(*id),
         OwnerRef::Email(email) if kind == ScopeKind::User => {
-            sql_of(format!("{select} WHERE email = $1 OR name = $1 LIMIT 1")).bind(email.as_str())
+            // The address wins: a team lead can give a user any name.
+            let order = "ORDER BY CASE WHEN email = $1 THEN 0 ELSE 1 END";
+            sql_of(format!("{select} WHERE email = $1 OR name = $1 {order} LIMIT 1")).bind(email.as_str())
         }
         OwnerRef::Name(name) | OwnerRef::Email(name) => sql_of(format!("{select} WHERE name = $1")).bind(name.as_str()),
     }
@@ -367,6 +407,9 @@ fn detail(new: &NewOwner) -> Value {
     }
     if !new.regions.is_empty() {
         detail["regions"] = new.regions.clone().into();
+    }
+    if new.kind == ScopeKind::Team {
+        detail["allowed_ips"] = new.allowed_ips.to_strings().into();
     }
     detail
 }

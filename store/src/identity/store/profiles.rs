@@ -2,8 +2,9 @@
 //! needs to know nothing of profiles; a change of the profile changes them all, in one transaction.
 
 use super::audit::{self, Actor, Target};
-use super::rows::{FIRST_SOFT, MORE_SOFT};
+use super::rows::{self, FIRST_SOFT, MORE_SOFT};
 use super::{Store, StoreError, commit};
+use crate::config::AllowedIps;
 use crate::db::Change;
 use crate::db::sql::{Query, Row, Value, sql, sql_of};
 use crate::identity::key::check_name;
@@ -23,6 +24,8 @@ pub struct Profile {
     pub name: String,
     /// What it sets; 0 where it leaves a limit to whoever has it.
     pub limits: Limits,
+    /// The networks that requests of its keys, users and teams must come from.
+    pub allowed_ips: AllowedIps,
     /// Raised with every change.
     pub version: u64,
     /// How many keys, users and teams have it.
@@ -40,14 +43,20 @@ impl Store {
     /// All profiles, by their names.
     pub(in crate::identity) async fn profiles(&self) -> Result<Vec<Profile>, StoreError> {
         let mut profiles = Vec::new();
-        for row in self.all(sql("SELECT name, version, limits FROM limit_profiles ORDER BY name")).await? {
+        for row in self.all(sql("SELECT name, version, limits, allowed_ips FROM limit_profiles ORDER BY name")).await? {
             let (name, limits, version) = read(&row)?;
             let mut had_by = [0; 3];
             for (count, text) in had_by.iter_mut().zip(HAD_BY) {
                 let row = self.database.first(sql(text).bind(name.as_str())).await?;
                 *count = row.map_or(Ok(0), |row| row.whole("n"))?;
             }
-            profiles.push(Profile { name, limits, version, had_by });
+            profiles.push(Profile {
+                name,
+                limits,
+                allowed_ips: rows::allowed_ips(&row, "allowed_ips")?,
+                version,
+                had_by,
+            });
         }
         Ok(profiles)
     }
@@ -57,6 +66,7 @@ impl Store {
         &self,
         name: &str,
         asked: &LimitsChange,
+        allowed_ips: Option<&AllowedIps>,
         actor: &Actor,
     ) -> Result<(), StoreError> {
         check_name(name)?;
@@ -67,23 +77,27 @@ impl Store {
         let old = find(&mut change, name).await?;
         let new = asked.over(old.unwrap_or_default());
         new.check()?;
-        if !LIMITS.iter().any(|row| sets(&new, row)) {
+        let row = change.first(sql("SELECT allowed_ips FROM limit_profiles WHERE name = $1").bind(name)).await?;
+        let old_ips = row.map(|row| rows::allowed_ips(&row, "allowed_ips")).transpose()?.unwrap_or_default();
+        let new_ips = allowed_ips.unwrap_or(&old_ips);
+        if !LIMITS.iter().any(|row| sets(&new, row)) && new_ips.is_empty() {
             return Err(StoreError::invalid(
                 "limits",
                 "a profile names one at least: `gateway profile remove` ends it",
             ));
         }
         let text = serde_json::to_string(&new).map_err(|error| StoreError::Corrupt(error.to_string()))?;
-        let insert = sql("INSERT INTO limit_profiles (name, version, limits) VALUES ($1, 1, $2) ON CONFLICT (name) \
-                          DO UPDATE SET version = limit_profiles.version + 1, limits = excluded.limits");
-        change.run(insert.bind(name).bind(text.as_str())).await?;
+        let insert = sql("INSERT INTO limit_profiles (name, version, limits, allowed_ips) VALUES ($1, 1, $2, $3) \
+                          ON CONFLICT (name) DO UPDATE SET version = limit_profiles.version + 1, limits = excluded.limits, \
+                          allowed_ips = excluded.allowed_ips");
+        change.run(insert.bind(name).bind(text.as_str()).bind(new_ips.encode().as_deref())).await?;
         if let Some(old) = old {
             hand_down(&mut change, name, &old, &new).await?;
         }
-        let detail = |limits: &Limits| serde_json::json!({ "limits": limits });
+        let detail = |limits: &Limits, ips: &AllowedIps| serde_json::json!({ "limits": limits, "allowed_ips": ips });
         let detail = match &old {
-            Some(old) => audit::with_before(detail(&new), &detail(old)),
-            None => detail(&new),
+            Some(old) => audit::with_before(detail(&new, new_ips), &detail(old, &old_ips)),
+            None => detail(&new, new_ips),
         };
         note(&mut change, actor, "profile.set", name, &detail).await?;
         commit(change).await
@@ -167,7 +181,7 @@ fn given(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
     limits
 }
 
-async fn find(change: &mut Change, name: &str) -> Result<Option<Limits>, StoreError> {
+pub(super) async fn find(change: &mut Change, name: &str) -> Result<Option<Limits>, StoreError> {
     let query = sql("SELECT name, version, limits FROM limit_profiles WHERE name = $1").bind(name);
     change.first(query).await?.map(|row| read(&row).map(|(_, limits, _)| limits)).transpose()
 }
@@ -205,9 +219,10 @@ async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) 
     let others = i64::MAX as u64 & !SoftQuotas::of(kinds.iter().copied()).bits();
     let soft = SoftQuotas::of(kinds.into_iter().filter(|&kind| new.soft_quotas.has(kind))).bits();
     // $1 is the profile, $2 the time, and then come the values.
-    let columns: Vec<String> = rows.iter().zip(7..).map(|(row, place)| format!("{} = ${place}", row.column)).collect();
+    let columns: Vec<String> =
+        rows.iter().zip(7..).map(|(row, place)| format!(", {} = ${place}", row.column)).collect();
     let columns =
-        format!("soft_quotas = (soft_quotas & $3) | $4, {MORE_SOFT} = ({MORE_SOFT} & $5) | $6, {}", columns.join(", "));
+        format!("soft_quotas = (soft_quotas & $3) | $4, {MORE_SOFT} = ({MORE_SOFT} & $5) | $6{}", columns.concat());
     let first = (1 << FIRST_SOFT) - 1;
     let bound = |query: Query| {
         let values = [others, soft & first, others >> FIRST_SOFT, soft >> FIRST_SOFT].map(Value::from).into_iter();

@@ -1,8 +1,11 @@
-//! Rows of the view `callers_with_regions` and of users and teams, as values.
+//! Rows of the view `callers_with_access` and of users and teams, as values.
 
-use super::{StoreError, profiles};
+use super::{StoreError, admin_settings, profiles};
+use crate::config::AllowedIps;
 use crate::db::sql::{Row, Value};
+use crate::identity::admin_settings::AdminSettings;
 use crate::identity::caller::Tier;
+use crate::identity::delegation::{Delegation, OwnerState};
 use crate::identity::key::{Key, Source};
 use crate::identity::limit_table::{SOFT_AT, VALUES, columns};
 use crate::identity::limits::Limits;
@@ -59,7 +62,13 @@ pub(super) fn hashes(row: &Row) -> Result<(KeyHash, Option<KeyHash>), StoreError
 
 pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
     let record = record(row)?;
+    let owner = owner_state(row)?;
     Ok(Key {
+        allowed_ips: allowed_ips(row, "allowed_ips")?,
+        delegation: delegation(row)?,
+        admin_settings: admin_settings::read(row, "own_suspended_at")?,
+        team_members: owner.members,
+        owner_is_member: owner.is_member,
         limits: record.limits,
         own_team: row.optional_bytes("own_team_id")?,
         user_name: row.optional_text("user_name")?,
@@ -87,14 +96,60 @@ pub(super) fn usable(row: &Row) -> Result<Record, StoreError> {
     let mut record = record(row)?;
     let suspended_at = row.optional_whole("suspended_at")?;
     // Keys of people stop with their sign-in, where that is to be renewed; a token is as good as one.
-    let has_token = row.optional_text("origin")?.is_some_and(|origin| origin.starts_with("issuer:"));
+    let origin = row.optional_text("origin")?.unwrap_or_default();
+    let has_token = origin.starts_with("issuer:");
     let signed_in_until = row.optional_whole("user_signed_in_until")?.filter(|_| !has_token);
     if let Some(team) = &mut record.team {
         team.member_models = member_models(row)?;
         team.regions = optional_strings(row, "team_regions")?;
+        team.allowed_ips = allow_lists(row, &["team_allowed_ips", "team_profile_allowed_ips"])?;
     }
-    record.expires_at = [record.expires_at, suspended_at, signed_in_until].into_iter().flatten().min();
+    record.allowed_ips = allow_lists(row, &["allowed_ips", "profile_allowed_ips", "user_profile_allowed_ips"])?;
+    let is_sign_in = has_token || origin.starts_with("sign-in");
+    let has_rights = delegation(row)?.apply(&mut record, &owner_state(row)?, is_sign_in);
+    let lost_team_at = (!has_rights).then_some(1);
+    record.expires_at = [record.expires_at, suspended_at, signed_in_until, lost_team_at].into_iter().flatten().min();
     Ok(record)
+}
+
+fn delegation(row: &Row) -> Result<Delegation, StoreError> {
+    Ok(Delegation {
+        creator: optional_role(row, "creator_role")?,
+        role_limit: optional_role(row, "role_limit")?,
+        team_fixed: row.optional_whole("team_fixed")?.is_some(),
+        models_bounded: row.optional_whole("models_bounded")?.is_some(),
+        fallback_priority: optional_priority(row, "fallback_priority")?,
+    })
+}
+
+fn owner_state(row: &Row) -> Result<OwnerState, StoreError> {
+    let is_primary_team = row.optional_bytes::<16>("team_id")? == row.optional_bytes("user_team_id")?;
+    let has_user = row.optional_bytes::<16>("user_id")?.is_some();
+    let priority = optional_priority(row, "member_priority")?;
+    Ok(OwnerState {
+        members: MemberKeys { models: member_models(row)?, priority, ..MemberKeys::default() },
+        is_primary_team,
+        is_member: !has_user || is_primary_team || row.whole("memberships")? > 0,
+    })
+}
+
+pub(super) fn allowed_ips(row: &Row, column: &str) -> Result<AllowedIps, StoreError> {
+    let Some(text) = row.optional_text(column)? else { return Ok(AllowedIps::default()) };
+    AllowedIps::decode(&text).ok_or_else(|| StoreError::Corrupt(column.to_owned()))
+}
+
+/// Returns the allow-lists in these columns that are not empty.
+fn allow_lists(row: &Row, columns: &[&str]) -> Result<Vec<AllowedIps>, StoreError> {
+    let lists = columns.iter().map(|column| allowed_ips(row, column));
+    lists.filter(|list| !list.as_ref().is_ok_and(AllowedIps::is_empty)).collect()
+}
+
+pub(super) fn optional_role(row: &Row, column: &str) -> Result<Option<Role>, StoreError> {
+    row.optional_text(column)?.map(|name| role(&name)).transpose()
+}
+
+pub(super) fn optional_priority(row: &Row, column: &str) -> Result<Option<Priority>, StoreError> {
+    Ok(row.optional_whole(column)?.map(level).transpose()?.map(Priority))
 }
 
 fn source(row: &Row) -> Result<Option<Source>, StoreError> {
@@ -103,7 +158,7 @@ fn source(row: &Row) -> Result<Option<Source>, StoreError> {
 }
 
 fn record(row: &Row) -> Result<Record, StoreError> {
-    let role = row.optional_text("user_role")?.map(|name| role(&name)).transpose()?;
+    let role = optional_role(row, "user_role")?;
     Ok(Record {
         id: row.bytes("id")?,
         name: row.text("name")?,
@@ -121,6 +176,7 @@ fn record(row: &Row) -> Result<Record, StoreError> {
         expires_at: row.optional_whole("expires_at")?,
         model_quotas: model_quotas(row, "")?,
         people: people(row)?,
+        allowed_ips: Vec::new(),
     })
 }
 
@@ -166,6 +222,11 @@ pub(super) fn person(kind: ScopeKind, row: &Row) -> Result<Owner, StoreError> {
         members: if is_user { MemberKeys::default() } else { members(row)? },
         regions: if is_user { Vec::new() } else { optional_strings(row, "regions")? },
         signed_in_until: if is_user { row.optional_whole("signed_in_until")? } else { None },
+        allowed_ips: if is_user { AllowedIps::default() } else { allowed_ips(row, "allowed_ips")? },
+        profile_allowed_ips: if is_user { AllowedIps::default() } else { allowed_ips(row, "profile_allowed_ips")? },
+        is_linked: of_user("sign_in")?.is_some(),
+        email_set_by: if is_user { optional_role(row, "email_set_by")? } else { None },
+        admin_settings: if is_user { admin_settings::read(row, "suspended_at")? } else { AdminSettings::default() },
     })
 }
 
@@ -173,7 +234,7 @@ pub(super) fn members(row: &Row) -> Result<MemberKeys, StoreError> {
     Ok(MemberKeys {
         profile: row.optional_text("member_profile")?.unwrap_or_default(),
         models: member_models(row)?,
-        priority: row.optional_whole("member_priority")?.map(level).transpose()?.map(Priority),
+        priority: optional_priority(row, "member_priority")?,
         most: row.optional_whole("member_keys")?.unwrap_or(0),
     })
 }
@@ -198,6 +259,7 @@ fn owner(row: &Row, id: &str, prefix: &str) -> Result<Option<OwnerLimits>, Store
         model_quotas: model_quotas(row, prefix)?,
         member_models: Vec::new(),
         regions: Vec::new(),
+        allowed_ips: Vec::new(),
     }))
 }
 

@@ -2,16 +2,18 @@
 //! own, so that limits and reports do not begin anew every morning.
 
 use super::audit::{self, Actor, Target};
-use super::keys::{insert_key, locked, metadata};
-use super::vouched::{free_name, members_of, person, role, scopes, teams};
+use super::keys::{insert_key, keys_where, locked, metadata, update_key};
+use super::vouched::{Applied, free_name, members_of, person, scopes, sign_in_delegation, teams};
 use super::{Store, StoreError, commit, new_id, outbox, rows};
 use crate::db::Change;
 use crate::db::sql::sql;
+use crate::identity::access::SignInSecret;
+use crate::identity::delegation::Delegation;
 use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::people::{Owner, OwnerRef};
 use crate::identity::scopes::{Role, RouteGroup};
-use crate::identity::secret::Secret;
-use crate::identity::vouched::Vouched;
+use crate::identity::secret::{KeyHash, Secret};
+use crate::identity::vouched::{SignInRejection, Vouched};
 use base::clock::agreed_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;
@@ -36,7 +38,10 @@ impl Store {
         let actor = of.actor();
         let mut change = self.begin().await?;
         let teams = teams(&mut change, of, &actor).await?;
-        let user = person(&mut change, of, &teams, &actor).await?;
+        let (Applied::Current(user) | Applied::Outdated(user)) = person(&mut change, of, &teams, &actor).await? else {
+            commit(change).await?;
+            return Err(SignInRejection::NoTeam.into());
+        };
         let stopped = sql("SELECT id FROM users WHERE id = $1 AND signed_in_until <= $2").bind(user).bind(agreed_us());
         if change.first(stopped).await?.is_some() {
             outbox::raise_version(&mut change, Scope { kind: ScopeKind::User, id: user }).await?;
@@ -73,9 +78,58 @@ impl Store {
         let Some(row) = change.first(take).await? else { return Ok(None) };
         let (user, ends_at) = (row.bytes("user_id")?, row.whole("ends_at")?);
         let secret = new_secret(&mut change, user, Holder::Program, None, ends_at, &Actor::node()).await?;
+        inherit_restrictions(&mut change, user).await?;
         commit(change).await?;
         Ok(Some((secret, ends_at)))
     }
+
+    pub(in crate::identity) async fn sign_in_secret(&self, hash: &KeyHash) -> Result<Option<SignInSecret>, StoreError> {
+        let query = sql("SELECT k.user_id, k.name, k.key_prefix, s.ends_at FROM api_keys AS k JOIN ( \
+                         SELECT id, expires_at AS ends_at FROM api_keys WHERE key_hash = $1 \
+                         UNION ALL SELECT id, previous_until FROM api_keys WHERE previous_hash = $1 \
+                         UNION ALL SELECT key_id, ends_at FROM earlier_secrets WHERE key_hash = $1 \
+                         ) AS s ON s.id = k.id WHERE k.origin = 'sign-in'");
+        let Some(row) = self.database.first(query.bind(hash.0)).await? else { return Ok(None) };
+        let actor = Actor::user(&row.text("name")?, &row.text("key_prefix")?);
+        Ok(Some(SignInSecret { user: row.bytes("user_id")?, actor, expires_at: row.whole("ends_at")? }))
+    }
+
+    /// Cancels the device logins that a sign-in approved, and returns the hashes of their secrets. A program's secret expires at the same
+    /// microsecond as the sign-in that approved it.
+    pub(in crate::identity) async fn cancel_device_logins(
+        &self,
+        user: [u8; 16],
+        ends_at: u64,
+    ) -> Result<Vec<KeyHash>, StoreError> {
+        let cancel = sql("DELETE FROM device_sign_ins WHERE user_id = $1 AND ends_at = $2");
+        self.database.run(cancel.bind(user).bind(ends_at)).await?;
+        let secrets = sql("WITH k AS (SELECT * FROM api_keys WHERE user_id = $1 AND origin = 'sign-in:program') \
+                           SELECT key_hash FROM k WHERE expires_at = $2 \
+                           UNION SELECT previous_hash FROM k WHERE previous_until = $2 \
+                           UNION SELECT key_hash FROM earlier_secrets WHERE key_id IN (SELECT id FROM k) AND ends_at = $2");
+        let rows = self.all(secrets.bind(user).bind(ends_at)).await?;
+        rows.iter().map(|row| Ok(KeyHash(row.bytes("key_hash")?))).collect()
+    }
+}
+
+/// Copies the models and the allow-list of a user's sign-in key, if it has any, to the key of the user's programs.
+async fn inherit_restrictions(change: &mut Change, user: [u8; 16]) -> Result<(), StoreError> {
+    let key = |origin: &str| keys_where("user_id = $1 AND origin = $2 AND revoked_at IS NULL").bind(user).bind(origin);
+    let Some(sign_in) = change.first(key("sign-in")).await? else { return Ok(()) };
+    let sign_in = rows::key(&sign_in)?;
+    if sign_in.caller.models.is_empty() && sign_in.allowed_ips.is_empty() {
+        return Ok(());
+    }
+    let Some(program) = change.first(key("sign-in:program")).await? else { return Ok(()) };
+    let program = rows::key(&program)?;
+    let models: Vec<String> = sign_in.caller.models.iter().map(str::to_owned).collect();
+    let asked = KeyChange {
+        delegation: (!models.is_empty()).then_some(Delegation { models_bounded: true, ..program.delegation }),
+        models: Some(models).filter(|models| !models.is_empty()),
+        allowed_ips: Some(sign_in.allowed_ips).filter(|list| !list.is_empty()),
+        ..KeyChange::default()
+    };
+    update_key(change, &KeyRef::Id(program.caller.key_id), &asked, &Actor::node()).await.map(drop)
 }
 
 async fn new_secret(
@@ -88,9 +142,8 @@ async fn new_secret(
 ) -> Result<Secret, StoreError> {
     let row = sql("SELECT role, name FROM users WHERE id = $1 AND suspended_at IS NULL AND disabled_at IS NULL");
     let row = change.first(row.bind(user)).await?;
-    let row =
-        row.ok_or_else(|| StoreError::invalid("sign_in", "you are suspended here: ask whoever leads your team"))?;
-    let has_role = role(&row)? != Role::GatewayUser;
+    let row = row.ok_or(SignInRejection::Suspended)?;
+    let has_role = rows::optional_role(&row, "role")?.is_some_and(|role| role != Role::GatewayUser);
     let scopes = scopes(|group| match group {
         RouteGroup::Admin => holder == Holder::Person && has_role,
         RouteGroup::Own => holder == Holder::Person,
@@ -100,17 +153,30 @@ async fn new_secret(
         if holder == Holder::Person { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
     let (secret, members) =
         (Secret::generate().map_err(StoreError::Random)?, members_of(change, Some(user), None).await?);
-    let (priority, expires_at) = (priority.or(members.priority), Some(ends_at));
+    let delegation = sign_in_delegation(Delegation::default(), priority);
+    let priority = priority.or(members.priority);
+    let expires_at = Some(ends_at);
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
     if let Some(known) = change.first(known.bind(user).bind(origin)).await? {
         let asked = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
         add_secret(change, known.bytes("id")?, &secret, ends_at, &asked, actor).await?;
+        if priority.is_some() {
+            let bound = sql("UPDATE api_keys SET fallback_priority = $2 WHERE id = $1").bind(known.bytes::<16>("id")?);
+            change.run(bound.bind(delegation.fallback_priority.map(|priority| u64::from(priority.0)))).await?;
+        }
         return Ok(secret);
     }
     let id = new_id()?;
     let name = free_name(change, &format!("{} ({called})", row.text("name")?), id).await?;
-    let new =
-        NewKey { user: Some(user), scopes, priority, expires_at, profile: members.profile, ..NewKey::named(&name) };
+    let new = NewKey {
+        user: Some(user),
+        scopes,
+        priority,
+        expires_at,
+        profile: members.profile,
+        delegation,
+        ..NewKey::named(&name)
+    };
     insert_key(change, id, &secret.hash(), secret.prefix(), &new, actor).await?;
     change.run(sql("UPDATE api_keys SET origin = $2 WHERE id = $1").bind(id).bind(origin)).await?;
     Ok(secret)

@@ -144,6 +144,7 @@ async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<
             expires_at: asked.expires_at.flatten(),
             profile: asked.profile.clone().unwrap_or_default(),
             suspended_at: asked.suspended.unwrap_or(false).then(agreed_us),
+            allowed_ips: asked.allowed_ips.clone().unwrap_or_default(),
             ..NewKey::named(asked.name.as_deref().unwrap_or_default())
         };
         new.check_without_end()?;

@@ -1,20 +1,35 @@
 //! Those whom an issuer vouches for, in SQL: their person, their teams, and the key that stands for their tokens.
 
 use super::audit::Actor;
-use super::keys::{insert_key, update_key};
+use super::keys::{insert_key, replace_hash, update_key};
+use super::linking::{KnownUser, bind_subject, find_or_link, linked_user, retire_key};
 use super::people::{in_the_way, insert, update};
 use super::{Store, StoreError, commit, new_id, outbox, rows};
 use crate::db::Change;
-use crate::db::sql::{Row, sql};
+use crate::db::sql::{Query, Row, sql};
+use crate::identity::caller::Tier;
+use crate::identity::delegation::Delegation;
 use crate::identity::key::{KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, fitting_name};
 use crate::identity::people::{MemberKeys, NewOwner, OwnerChange, OwnerRef};
 use crate::identity::scopes::{Role, RouteGroup, Scopes};
-use crate::identity::vouched::Vouched;
-use ledger::model::{Scope, ScopeKind};
+use crate::identity::secret::KeyHash;
+use crate::identity::vouched::{SignInRejection, Vouched};
+use ledger::model::{Priority, Scope, ScopeKind};
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+/// The result of applying claims to a user.
+pub(super) enum Applied {
+    /// The user now matches the claims.
+    Current([u8; 16]),
+    /// The claims are older than the user's last change, so the user is unchanged.
+    Outdated([u8; 16]),
+    /// The claims name no known team. The user has lost any role, which must be committed before the sign-in is rejected.
+    NoTeam,
+}
+
 impl Store {
-    /// Has a key stand for somebody whom an issuer vouches for; says whether anything changed.
+    /// Creates or updates the key that represents a subject's tokens. Returns whether the key or its user can have changed.
     pub(in crate::identity) async fn vouch(&self, of: &Vouched) -> Result<bool, StoreError> {
         match self.vouch_once(of).await {
             // Another node was quicker.
@@ -24,52 +39,136 @@ impl Store {
     }
 
     async fn vouch_once(&self, of: &Vouched) -> Result<bool, StoreError> {
-        let (hash, said) = (of.hash(), of.said());
-        let known =
-            sql("SELECT id, origin_said, disabled_at FROM callers_with_people WHERE key_hash = $1").bind(hash.0);
-        let known = self.database.first(known).await?;
-        if let Some(row) = &known
-            && row.optional_text("origin_said")?.as_deref() == Some(&*said)
-            && row.optional_whole("disabled_at")?.is_none()
+        if let Some(row) = self.database.first(token_key(&of.hash())).await?
+            && has_nothing_new(&row, of)?
         {
             return Ok(false);
         }
         let actor = of.actor();
         let mut change = self.begin().await?;
+        change.run(sql("UPDATE api_keys SET name = name WHERE key_hash = $1").bind(of.hash().0)).await?;
+        let mut known = change.first(token_key(&of.hash())).await?;
+        if known.as_ref().map_or(Ok(false), |row| has_nothing_new(row, of))? {
+            return Ok(false);
+        }
         let teams = teams(&mut change, of, &actor).await?;
-        // Tokens for services often leave the address out: who has signed in before is that person all the same.
-        let (user, team) = if of.is_person || by_subject(&mut change, of).await?.is_some() {
-            (Some(person(&mut change, of, &teams, &actor).await?), None)
+        let mut holder = TokenHolder::default();
+        // Access tokens often omit the email address, and still belong to the user who has signed in with the same subject.
+        if of.is_person || linked_user(&mut change, of).await?.is_some() {
+            holder.user = Some(match person(&mut change, of, &teams, &actor).await? {
+                Applied::Outdated(_) if known.as_ref().map_or(Ok(false), is_enabled)? => return Ok(false),
+                Applied::Current(user) | Applied::Outdated(user) => user,
+                Applied::NoTeam => {
+                    commit(change).await?;
+                    return Err(SignInRejection::NoTeam.into());
+                }
+            });
         } else {
             // Without a team nothing would limit it, and nobody would pay.
             let unknown = || StoreError::invalid("team", format!("none of {:?} is a team here", of.teams));
-            (None, Some(*teams.first().ok_or_else(unknown)?))
-        };
-        let members = members_of(&mut change, user, team).await?;
-        let priority = of.priority().or(members.priority);
-        let has_role = user.is_some() && of.role().is_some_and(|role| role != Role::GatewayUser);
-        // A token makes no keys: they would outlive it.
-        let scopes = scopes(|group| group != RouteGroup::Own && (has_role || group != RouteGroup::Admin))?;
-        let id = match known {
-            Some(row) => {
-                let (user, team, scopes) = (Some(user), Some(team), Some(scopes));
-                let asked = KeyChange { user, team, priority, ceiling: priority, scopes, ..KeyChange::default() };
-                update_key(&mut change, &KeyRef::Id(row.bytes("id")?), &asked, &actor).await?.0
-            }
-            None => {
-                let id = new_id()?;
-                let name = free_name(&mut change, &format!("{}: {}", of.issuer, of.name), id).await?;
-                let new = NewKey { user, team, priority, scopes, profile: members.profile, ..NewKey::named(&name) };
-                insert_key(&mut change, id, &hash, &format!("jwt_{}", &hex::encode(hash.0)[..8]), &new, &actor).await?;
-                id
-            }
-        };
-        let note = sql("UPDATE api_keys SET origin = $2, origin_said = $3 WHERE id = $1");
-        let origin = format!("issuer:{}", of.issuer);
-        change.run(note.bind(id).bind(origin.as_str()).bind(said.as_str())).await?;
+            holder.team = Some(*teams.first().ok_or_else(unknown)?);
+        }
+        if known.is_none()
+            && let Some(former) = of.former_hash()
+            && let Some(row) = change.first(token_key(&former)).await?
+        {
+            // The key keeps its limits and usage when its subject is read from another claim.
+            replace_hash(&mut change, row.bytes("id")?, &of.hash(), &actor, "key.update").await?;
+            known = Some(row);
+        }
+        if let Some(row) = &known
+            && row.optional_bytes("user_id")?.is_some_and(|user| holder.user != Some(user))
+        {
+            retire_key(&mut change, row.bytes("id")?, &actor).await?;
+            known = None;
+        }
+        store_token_key(&mut change, of, known.as_ref(), holder, &actor).await?;
         commit(change).await?;
         Ok(true)
     }
+}
+
+/// The owner of a subject's tokens: a user, or the team of a program.
+#[derive(Clone, Copy, Default)]
+struct TokenHolder {
+    user: Option<[u8; 16]>,
+    team: Option<[u8; 16]>,
+}
+
+fn token_key(hash: &KeyHash) -> Query {
+    sql("SELECT * FROM callers_with_access WHERE key_hash = $1").bind(hash.0)
+}
+
+fn is_enabled(key: &Row) -> Result<bool, StoreError> {
+    Ok(key.optional_whole("disabled_at")?.is_none())
+}
+
+fn has_same_claims(key: &Row, of: &Vouched) -> Result<bool, StoreError> {
+    Ok(key.optional_text("origin_said")?.is_some_and(|said| said == of.said()))
+}
+
+/// Returns whether a token is older than the claims that its key reflects, or repeats them.
+fn has_nothing_new(key: &Row, of: &Vouched) -> Result<bool, StoreError> {
+    Ok(is_enabled(key)?
+        && match of.age(key.optional_whole("claims_after")?.unwrap_or(0)) {
+            Ordering::Less => true,
+            Ordering::Equal => has_same_claims(key, of)?,
+            Ordering::Greater => false,
+        })
+}
+
+/// Creates or updates the key for a subject's tokens.
+async fn store_token_key(
+    change: &mut Change,
+    of: &Vouched,
+    known: Option<&Row>,
+    TokenHolder { user, team }: TokenHolder,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    let members = members_of(change, user, team).await?;
+    let priority = of.priority().or(members.priority);
+    let has_role = user.is_some() && of.role().is_some_and(|role| role != Role::GatewayUser);
+    // A token makes no keys: they would outlive it.
+    let scopes = scopes(|group| group != RouteGroup::Own && (has_role || group != RouteGroup::Admin))?;
+    let id = match known {
+        Some(row) if is_enabled(row)? && has_same_claims(row, of)? && row.optional_bytes("user_id")? == user => {
+            row.bytes("id")?
+        }
+        Some(row) => {
+            let delegation = priority.map(|_| rows::key(row)).transpose()?;
+            let asked = KeyChange {
+                user: Some(user),
+                team: Some(team),
+                scopes: Some(scopes),
+                priority,
+                ceiling: priority,
+                delegation: delegation.map(|key| sign_in_delegation(key.delegation, of.priority())),
+                ..KeyChange::default()
+            };
+            update_key(change, &KeyRef::Id(row.bytes("id")?), &asked, actor).await?.0
+        }
+        None => {
+            let id = new_id()?;
+            let name = free_name(change, &format!("{}: {}", of.issuer, of.name), id).await?;
+            let delegation = sign_in_delegation(Delegation::default(), of.priority());
+            let new =
+                NewKey { user, team, priority, scopes, profile: members.profile, delegation, ..NewKey::named(&name) };
+            insert_key(change, id, &of.hash(), &format!("jwt_{}", &hex::encode(of.hash().0)[..8]), &new, actor).await?;
+            id
+        }
+    };
+    let note = sql(
+        "UPDATE api_keys SET origin = $2, origin_said = $3, claims_after = coalesce($4, claims_after) WHERE id = $1",
+    );
+    let origin = format!("issuer:{}", of.issuer);
+    change.run(note.bind(id).bind(origin.as_str()).bind(of.said().as_str()).bind(of.issued_at_s)).await?;
+    Ok(())
+}
+
+/// Returns the delegation of a key for sign-ins or tokens. Its priority follows the team unless a claim grants one.
+pub(super) fn sign_in_delegation(current: Delegation, claimed_priority: Option<Priority>) -> Delegation {
+    let fallback_priority = claimed_priority.is_none().then_some(Tier::Standard.priority());
+    Delegation { creator: current.creator.or(Some(Role::GatewayUser)), fallback_priority, ..current }
 }
 
 pub(super) fn scopes(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreError> {
@@ -80,9 +179,13 @@ pub(super) fn scopes(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreEr
 pub(super) async fn teams(change: &mut Change, of: &Vouched, actor: &Actor) -> Result<Vec<[u8; 16]>, StoreError> {
     let mut found = Vec::new();
     for name in &of.teams {
-        let name = fitting_name(name, NAME_CHARS_MAX);
-        let known = sql("SELECT id, disabled_at FROM teams WHERE name = $1").bind(name.as_str());
-        let id = match change.first(known).await? {
+        // Keycloak sends the group `core` as the path `/core`. Earlier releases created the team `_core` for it.
+        let literal = fitting_name(name, NAME_CHARS_MAX);
+        let name = fitting_name(name.strip_prefix('/').unwrap_or(name), NAME_CHARS_MAX);
+        let known = sql(
+            "SELECT id, disabled_at FROM teams WHERE name IN ($1, $2) ORDER BY CASE WHEN name = $1 THEN 0 ELSE 1 END",
+        );
+        let id = match change.first(known.bind(literal.as_str()).bind(name.as_str())).await? {
             Some(row) if row.optional_whole("disabled_at")?.is_none() => row.bytes("id")?,
             None if of.new_teams => {
                 let id = new_id()?;
@@ -100,96 +203,99 @@ pub(super) async fn teams(change: &mut Change, of: &Vouched, actor: &Actor) -> R
     Ok(found)
 }
 
-async fn by_subject(change: &mut Change, of: &Vouched) -> Result<Option<Row>, StoreError> {
-    let query = sql("SELECT id, role, team_id, disabled_at FROM users WHERE sign_in = $1");
-    Ok(change.first(query.bind(of.subject().as_str())).await?)
-}
-
-fn refused<T>(problem: String) -> Result<T, StoreError> {
-    Err(StoreError::invalid("sign_in", problem))
-}
-
-pub(super) fn role(row: &Row) -> Result<Role, StoreError> {
-    Ok(row.optional_text("role")?.and_then(|name| Role::parse(&name)).unwrap_or(Role::GatewayUser))
-}
-
-/// The row of the person who is meant; none for somebody who is to be made.
-async fn known_person(change: &mut Change, of: &Vouched) -> Result<Option<Row>, StoreError> {
-    let was_removed = match by_subject(change, of).await? {
-        Some(row) if row.optional_whole("disabled_at")?.is_none() => return Ok(Some(row)),
-        other => other.is_some(),
-    };
-    let Some(email) = &of.email else {
-        return refused(format!("{} says no address of {} that it has seen to be theirs", of.issuer, of.name));
-    };
-    let query = sql("SELECT id, role, team_id, sign_in FROM users WHERE email = $1 AND disabled_at IS NULL");
-    match change.first(query.bind(email.as_str())).await? {
-        // An issuer speaks for its own domains. Beyond them it gets nobody who has a role, or who signs in elsewhere.
-        Some(row)
-            if !of.may_be_new && (row.optional_text("sign_in")?.is_some() || role(&row)? != Role::GatewayUser) =>
-        {
-            refused(format!("{} does not speak for {email}: an admin adds the domain to its `domains`", of.issuer))
-        }
-        Some(row) => Ok(Some(row)),
-        None if was_removed => refused(format!("{} was removed here: an admin makes the user anew", of.name)),
-        None if of.may_be_new => Ok(None),
-        None => refused(format!("{} is unknown here: an admin makes the user, or names the domain", of.name)),
-    }
-}
-
-/// The person here who is meant, as the issuer says that they are.
+/// Finds, links or creates the user for these claims, and applies their role and teams.
 pub(super) async fn person(
     change: &mut Change,
     of: &Vouched,
     teams: &[[u8; 16]],
     actor: &Actor,
-) -> Result<[u8; 16], StoreError> {
-    let known = known_person(change, of).await?;
-    let had_role = known.as_ref().map_or(Ok(Role::GatewayUser), role)?;
+) -> Result<Applied, StoreError> {
+    let known = find_or_link(change, of, teams, actor).await?;
+    let age = known.as_ref().map_or(Ordering::Greater, |user| of.age(user.claims_after));
+    if let Some(user) = known.as_ref().filter(|_| age == Ordering::Less) {
+        return Ok(Applied::Outdated(user.id));
+    }
+    let had_role = known.as_ref().map_or(Role::GatewayUser, |user| user.role);
     let needs_team = matches!(of.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
     if of.names_teams && teams.is_empty() && needs_team {
-        return refused(format!("{} is in no group at {} that is a team here", of.name, of.issuer));
+        // An access token without the groups claim says nothing about the user's role.
+        let is_complete = of.is_interactive || !of.teams.is_empty();
+        let user = known.filter(|user| is_complete && !user.is_newly_linked).ok_or(SignInRejection::NoTeam)?;
+        if had_role != Role::GatewayUser {
+            let demotion = OwnerChange { role: Some(Role::GatewayUser), ..OwnerChange::default() };
+            update(change, ScopeKind::User, &OwnerRef::Id(user.id), &demotion, actor).await?;
+        }
+        set_teams(change, user.id, teams).await?;
+        advance_claims(change, user.id, of).await?;
+        return Ok(Applied::NoTeam);
     }
     let id = match known {
-        Some(row) => {
-            let (id, team) = (row.bytes("id")?, row.optional_bytes::<16>("team_id")?);
-            let moves = !teams.is_empty() && team.is_none_or(|team| !teams.contains(&team));
-            // Whom an admin made the lead of one team does not lead the next.
-            let role = of.role().or((moves && had_role == Role::TeamLead).then_some(Role::GatewayUser));
-            let role = role.filter(|role| *role != had_role);
-            if role.is_some() || moves {
-                let asked = OwnerChange { role, team: moves.then(|| teams.first().copied()), ..OwnerChange::default() };
-                update(change, ScopeKind::User, &OwnerRef::Id(id), &asked, actor).await?;
-            }
-            id
+        Some(user) => {
+            update_user(change, of, &user, teams, age, actor).await?;
+            user.id
         }
-        None => {
-            let id = new_id()?;
-            let mut new = NewOwner {
-                email: of.email.clone(),
-                role: of.role().unwrap_or(Role::GatewayUser),
-                team: teams.first().copied(),
-                profile: of.user_profile.clone(),
-                ..NewOwner::named(ScopeKind::User, &fitting_name(&of.name, NAME_CHARS_MAX))
-            };
-            if let (Some("name"), Some(email)) = (in_the_way(change, None, &new).await?, &of.email) {
-                new.name = fitting_name(email, NAME_CHARS_MAX);
-            }
-            insert(change, id, &new.checked()?, actor).await?;
-            id
-        }
+        None => create_user(change, of, teams, actor).await?,
     };
-    // Who was removed here gives the sign-in to whoever an admin has made anew.
-    for text in [
-        "UPDATE users SET sign_in = NULL WHERE sign_in = $2 AND id <> $1",
-        "UPDATE users SET sign_in = $2 WHERE id = $1",
-    ] {
-        change.run(sql(text).bind(id).bind(of.subject().as_str())).await?;
-    }
     if of.names_teams {
         set_teams(change, id, teams).await?;
     }
+    advance_claims(change, id, of).await?;
+    Ok(Applied::Current(id))
+}
+
+async fn update_user(
+    change: &mut Change,
+    of: &Vouched,
+    user: &KnownUser,
+    teams: &[[u8; 16]],
+    age: Ordering,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    let moves = !teams.is_empty() && user.team.is_none_or(|team| !teams.contains(&team));
+    // Whom an admin made the lead of one team does not lead the next.
+    let role = of.role().or((moves && user.role == Role::TeamLead).then_some(Role::GatewayUser));
+    // Claims that cannot be ordered against the last change can lower a role, but cannot raise it.
+    let is_unordered = age == Ordering::Equal && !user.is_newly_linked;
+    let role = role.map(|role| if is_unordered { role.intersect(user.role) } else { role });
+    let role = role.filter(|role| *role != user.role);
+    if role.is_some() || moves {
+        let asked = OwnerChange { role, team: moves.then(|| teams.first().copied()), ..OwnerChange::default() };
+        update(change, ScopeKind::User, &OwnerRef::Id(user.id), &asked, actor).await?;
+    }
+    Ok(())
+}
+
+async fn create_user(
+    change: &mut Change,
+    of: &Vouched,
+    teams: &[[u8; 16]],
+    actor: &Actor,
+) -> Result<[u8; 16], StoreError> {
+    let id = new_id()?;
+    let mut new = NewOwner {
+        email: of.email.clone(),
+        role: of.role().unwrap_or(Role::GatewayUser),
+        team: teams.first().copied(),
+        profile: of.user_profile.clone(),
+        ..NewOwner::named(ScopeKind::User, &fitting_name(&of.name, NAME_CHARS_MAX))
+    };
+    // A team lead can give a user any name, and must not be able to block a sign-in that way.
+    let unique = format!("{} {}", fitting_name(&of.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
+    for name in of.email.iter().map(|email| fitting_name(email, NAME_CHARS_MAX)).chain([unique]) {
+        if in_the_way(change, None, &new).await? == Some("name") {
+            new.name = name;
+        }
+    }
+    insert(change, id, &new.checked()?, actor).await?;
+    bind_subject(change, id, of).await?;
     Ok(id)
+}
+
+/// Stores the time of the claims, so that older tokens change nothing.
+async fn advance_claims(change: &mut Change, user: [u8; 16], of: &Vouched) -> Result<(), StoreError> {
+    let advance = sql("UPDATE users SET claims_after = $2 WHERE id = $1 AND coalesce(claims_after, 0) < $2");
+    change.run(advance.bind(user).bind(of.issued_at_s.unwrap_or(0))).await?;
+    Ok(())
 }
 
 async fn set_teams(change: &mut Change, user: [u8; 16], teams: &[[u8; 16]]) -> Result<(), StoreError> {
@@ -198,7 +304,7 @@ async fn set_teams(change: &mut Change, user: [u8; 16], teams: &[[u8; 16]]) -> R
     for team in teams {
         change.run(sql("INSERT INTO more_teams (user_id, team_id) VALUES ($1, $2)").bind(user).bind(*team)).await?;
     }
-    if had.iter().any(|team| !teams.contains(team)) {
+    if had != teams.iter().copied().collect() {
         outbox::raise_version(change, Scope { kind: ScopeKind::User, id: user }).await?;
     }
     Ok(())

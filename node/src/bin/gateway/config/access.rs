@@ -28,6 +28,7 @@ const SETTINGS: &[(&str, Type, &[Part])] = &[
     ("member_priority", Type::Level, &[Part::Teams]),
     ("member_profile", Type::Text, &[Part::Teams]),
     ("member_keys", Type::Count, &[Part::Teams]),
+    ("allowed_ips", Type::List, &[Part::Keys, Part::Teams, Part::Profiles]),
     ("tag", Type::Text, &[Part::Teams]),
 ];
 

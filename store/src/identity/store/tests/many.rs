@@ -39,7 +39,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
         named.iter().for_each(|(name, value)| change.set(name, Some(*value)));
         change
     };
-    store.set_profile("basic", &limits(&[("rpm", 60), ("tokens_per_day", 1_000)]), &actor()).await.unwrap();
+    store.set_profile("basic", &limits(&[("rpm", 60), ("tokens_per_day", 1_000)]), None, &actor()).await.unwrap();
     let with = Some("basic".to_owned());
     let new = NewKey {
         profile: "basic".into(),
@@ -64,7 +64,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     let clash = store.update(&id, &other, &actor()).await.unwrap_err().to_string();
     assert!(clash.contains("set by the profile `basic`"), "{clash}");
     store
-        .set_profile("basic", &limits(&[("rps", 2), ("tokens_per_day", 0), ("budget_nano_usd", 7)]), &actor())
+        .set_profile("basic", &limits(&[("rps", 2), ("tokens_per_day", 0), ("budget_nano_usd", 7)]), None, &actor())
         .await
         .unwrap();
     let (key, user) =

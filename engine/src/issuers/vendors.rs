@@ -1,0 +1,76 @@
+//! Rules for identity providers whose tokens need more than OpenID Connect specifies.
+
+use super::documents::{self, Documents};
+use reqwest::Url;
+use serde_json::Value;
+use store::config::Issuer;
+
+const GOOGLE: &str = "https://accounts.google.com";
+const GITHUB_ACTIONS: &str = "https://token.actions.githubusercontent.com";
+/// The claims of a GitHub Actions token that another organization cannot choose. Source: docs.github.com, "OpenID Connect reference".
+const GITHUB_OWNER_CLAIMS: [&str; 7] =
+    ["repository_owner", "repository_owner_id", "repository", "repository_id", "sub", "enterprise", "enterprise_id"];
+
+pub(super) const GROUPS_OVERAGE: &str = "the user is in too many groups, so Entra ID omitted them from the token (groups overage). \
+    Ask an admin to add `User.Read` to the issuer's `scopes` for sign-ins, or to emit only the groups assigned to the application";
+
+pub(super) fn is_google(config: &Issuer) -> bool {
+    config.issuer == GOOGLE
+}
+
+/// Returns whether this is a personal Google account with a company's address. Google verified that address once, but the company does not
+/// manage the account. Source: developers.google.com, "Verify the Google ID token on your server side".
+pub(super) fn is_unmanaged_google_account(config: &Issuer, claims: &Value, email: &str) -> bool {
+    let email = email.to_lowercase();
+    let is_hosted = ["@gmail.com", ".gserviceaccount.com"].iter().any(|domain| email.ends_with(domain));
+    is_google(config) && claims["hd"].is_null() && !is_hosted
+}
+
+/// Returns the user ID in an Okta access token, which equals the `sub` of the user's ID tokens. A service's token has no `uid`.
+/// Source: developer.okta.com, "OpenID Connect & OAuth 2.0", access token claims.
+pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
+    // Other providers can send a `uid` from a directory, which is not the `sub` of their ID tokens.
+    let is_okta = claims["cid"].is_string() || claims["scp"].is_array();
+    claims["uid"].as_str().filter(|uid| is_okta && !uid.is_empty())
+}
+
+/// Returns whether a group that `teams` does not map can name a team directly.
+///
+/// All repositories on github.com share one issuer, and each workflow chooses its audience, so the configuration must name the organization.
+pub(super) fn takes_unmapped_teams(config: &Issuer, claims: &Value) -> Result<bool, &'static str> {
+    let is_owner_claim = |claim: &str| GITHUB_OWNER_CLAIMS.contains(&claim);
+    if claims["repository_owner"].is_null() || config.required_claims.keys().any(|claim| is_owner_claim(claim)) {
+        return Ok(true);
+    }
+    if is_owner_claim(&config.team) && !config.teams.is_empty() {
+        return Ok(false);
+    }
+    if config.issuer.trim_end_matches('/') == GITHUB_ACTIONS {
+        return Err(
+            "any GitHub organization can get a token from this issuer. Ask an admin to set `repository_owner_id` in the issuer's `required_claims`",
+        );
+    }
+    Ok(true)
+}
+
+/// Returns whether Entra ID omitted the groups that the configuration reads.
+/// Source: learn.microsoft.com, "ID token claims reference", groups overage claim.
+pub(super) fn has_groups_overage(config: &Issuer, claims: &Value) -> bool {
+    let is_read = config.team == "groups" || config.role == "groups";
+    let is_omitted = !claims["_claim_names"]["groups"].is_null() || claims["hasgroups"] == true;
+    is_read && is_omitted && claims["groups"].is_null()
+}
+
+/// Fetches the signed-in user's group IDs from Microsoft Graph. The access token goes only to the host of the `userinfo` endpoint, which is
+/// Graph, and never to the address in the token's `_claim_sources`. Source: learn.microsoft.com, "directoryObject: getMemberObjects".
+pub(super) async fn fetch_entra_groups(
+    documents: &Documents,
+    userinfo_endpoint: &str,
+    access_token: &str,
+) -> Result<Value, String> {
+    let url = Url::parse(userinfo_endpoint).and_then(|url| url.join("/v1.0/me/getMemberObjects"));
+    let request = documents.http().post(url.map_err(|error| error.to_string())?).bearer_auth(access_token);
+    let request = request.header("content-type", "application/json").body(r#"{"securityEnabledOnly":false}"#);
+    let mut response = documents::json(request.send().await).await?;
+    Some(response["value"].take()).filter(Value::is_array).ok_or_else(|| "it returned no list of groups".to_owned())
+}

@@ -1,0 +1,49 @@
+//! Findings of `gateway doctor` about credentials that can outlast or exceed their owner's rights.
+
+use super::Admin;
+use engine::known_findings::Finding;
+use store::written::moment;
+
+/// The number of keys that the finding lists.
+const LISTED_MAX: usize = 50;
+
+/// Returns the findings. They are omitted while the database is unavailable, which is a finding of its own.
+pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
+    let mut found = Vec::new();
+    let warning = |kind: &str, what: String, hits: &str, next: String| Finding {
+        kind: kind.to_owned(),
+        severity: "warning".to_owned(),
+        since: moment(base::clock::wall_us()),
+        what,
+        hits: hits.to_owned(),
+        next,
+        ..Finding::default()
+    };
+    let Ok(is_upgraded) = admin.identity.is_upgraded_install().await else { return found };
+    for (issuer, _) in admin.issuers.key_expiries().filter(|(_, expiry)| expiry.days(is_upgraded) == 0) {
+        found.push(warning(
+            "personal_keys_never_expire",
+            format!("Personal keys of users who sign in with `{issuer}` never expire"),
+            "users who leave the company keep working keys until you remove them",
+            format!("Set `away_days = 30` in `[issuers.{issuer}]` on every node"),
+        ));
+    }
+    let keys = admin.identity.unknown_keys_exceeding_team().await.unwrap_or_default();
+    if !keys.is_empty() {
+        let names = keys.iter().take(LISTED_MAX);
+        let names =
+            names.map(|key| format!("{} (team {})", key.caller.key_name, key.team_name.as_deref().unwrap_or_default()));
+        let more = keys.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
+        let more = more.map(|more| format!(", and {more} more")).unwrap_or_default();
+        found.push(warning(
+            "keys_exceed_team",
+            format!(
+                "These keys from an earlier release have models or a priority that their team's members lack: {}{more}",
+                names.collect::<Vec<_>>().join(", ")
+            ),
+            "none yet: the keys keep working",
+            "Confirm or reduce each key with `gateway key update KEY --models MODELS` or `--priority PRIORITY`, or revoke it".to_owned(),
+        ));
+    }
+    found
+}

@@ -1,0 +1,217 @@
+//! The complete route table. The operator router and the manual's table of roles are both generated from it.
+
+use super::audit::audited;
+use super::authentication::guard;
+use super::route::{Access, ROOT, Route, user_route};
+use super::{Admin, devices, litellm, me, openapi, own_keys, sign_in, table, why};
+use crate::error::AdminError;
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use axum::routing::{any, delete, get, post};
+use dialects::kinds::{KINDS, Sent};
+use store::identity::Role;
+
+/// Returns the routes for users and for signing in.
+fn user_routes() -> Vec<Route> {
+    use Access::{AnyKey, OwnScope, Public, SignIn};
+    vec![
+        user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
+        user_route(AnyKey, "get", "/api/v1/me", "Show the caller's limits, usage and models", get(me::me)),
+        user_route(AnyKey, "get", "/api/v1/me/why", "Explain one of the caller's requests", get(why::own)),
+        user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
+        user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
+        user_route(OwnScope, "get", "/api/v1/me/keys", "List the user's keys", get(own_keys::list)),
+        user_route(OwnScope, "post", "/api/v1/me/keys", "Create a personal key", post(own_keys::create)),
+        user_route(OwnScope, "post", "/api/v1/me/keys/{key}/rotate", "Rotate a personal key", post(own_keys::rotate)),
+        user_route(OwnScope, "delete", "/api/v1/me/keys/{key}", "Revoke a personal key", delete(own_keys::revoke)),
+        user_route(OwnScope, "post", "/api/v1/me/team", "Choose the team that pays", post(own_keys::choose_team)),
+        user_route(SignIn, "post", "/api/v1/me/devices", "Approve a device login", post(devices::allow)),
+        user_route(Public, "get", "/api/v1/sign-in", "List the identity providers", get(sign_in::begun)),
+        user_route(Public, "post", "/api/v1/sign-in", "Exchange an authorization code", post(sign_in::signed_in)),
+        user_route(Public, "delete", "/api/v1/sign-in", "Revoke the presented sign-in", delete(sign_in::sign_out)),
+        user_route(
+            Public,
+            "get",
+            "/.well-known/oauth-authorization-server",
+            "Describe device login",
+            get(devices::addresses),
+        ),
+        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(devices::begin)),
+        user_route(Public, "post", "/oauth/token", "Complete an approved device login", post(devices::token)),
+        user_route(
+            Access::Roles(any_role()),
+            "get",
+            "/api/v1/openapi.json",
+            "Describe the admin API",
+            get(openapi::shown),
+        ),
+    ]
+}
+
+/// Returns the roles that open any admin route.
+fn any_role() -> Vec<Role> {
+    Role::ALL.into_iter().filter(|role| *role != Role::GatewayUser).collect()
+}
+
+/// Returns the router of all operator routes. Each handler is reachable only through its access rule.
+pub fn router(admin: Admin) -> Router {
+    let rule = |access: Access| from_fn_with_state((admin.clone(), access), guard);
+    let add = |router: Router<Admin>, route: Route| {
+        let path = route.full_path();
+        let access = route.access();
+        let handler = match route.act(&admin) {
+            Some(act) => route.handler.route_layer(from_fn_with_state(act, audited)),
+            None => route.handler,
+        };
+        router.route(&path, handler.route_layer(rule(access)))
+    };
+    let not_found = || any(async || AdminError::NotFound("route".to_owned()));
+    let admin_api = table::routes()
+        .into_iter()
+        .fold(Router::new(), add)
+        .route(ROOT, not_found())
+        .route(&format!("{ROOT}/{{*rest}}"), not_found())
+        .method_not_allowed_fallback(async || AdminError::MethodNotAllowed)
+        .layer(from_fn_with_state(admin.clone(), super::known))
+        .layer(rule(Access::Roles(any_role())));
+    user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
+}
+
+/// The credential that a route requires, for the manual and for tests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// No credential.
+    None,
+    /// A credential of this kind.
+    Credential(&'static str),
+    /// One of these roles.
+    Roles(Vec<Role>),
+}
+
+/// A row of the route table.
+#[derive(Clone, Debug)]
+pub struct RouteRule {
+    /// The HTTP method, in lowercase.
+    pub method: &'static str,
+    /// The absolute path, with parameters in braces.
+    pub path: String,
+    /// The credential that the route requires.
+    pub requirement: Requirement,
+}
+
+/// The base paths under which the model routes are also served.
+const MODEL_BASES: [&str; 11] = [
+    "",
+    "/v1",
+    "/v1/v1",
+    "/v2",
+    "/v1/v2",
+    "/v1beta",
+    "/v1beta/v1beta",
+    "/v1beta/openai",
+    "/anthropic",
+    "/anthropic/v1",
+    "/anthropic/v1/v1",
+];
+
+/// Model routes. `api/src/credential.rs` checks their key, its scopes and its IP allow-lists.
+const MODEL_ROUTES: [(&str, &str); 20] = [
+    ("post", "/chat/completions"),
+    ("post", "/embeddings"),
+    ("post", "/responses"),
+    ("post", "/responses/input_tokens"),
+    ("get", "/responses/{id}"),
+    ("get", "/responses/{id}/input_items"),
+    ("post", "/messages"),
+    ("post", "/messages/count_tokens"),
+    ("get", "/models"),
+    ("get", "/models/{*id}"),
+    ("get", "/files"),
+    ("get", "/files/{id}"),
+    ("get", "/files/{id}/content"),
+    ("get", "/batches"),
+    ("get", "/batches/{id}"),
+    ("post", "/batches/{id}/cancel"),
+    ("get", "/messages/batches"),
+    ("get", "/messages/batches/{id}"),
+    ("get", "/messages/batches/{id}/results"),
+    ("post", "/messages/batches/{id}/cancel"),
+];
+
+/// Routes without a credential that other crates serve.
+const PUBLIC_ROUTES: [(&str, &str); 12] = [
+    ("get", "/health"),
+    ("get", "/health/live"),
+    ("get", "/health/ready"),
+    ("get", "/metrics"),
+    ("post", "/externalscaler.ExternalScaler/{call}"),
+    ("get", "/console/style.css"),
+    ("get", "/console/console.js"),
+    ("get", "/console/enter/{ticket}"),
+    ("post", "/console/sign-in"),
+    ("get", "/console/sign-in/{issuer}"),
+    ("get", "/console/signed-in"),
+    ("post", "/console/sign-out"),
+];
+
+/// Console pages. They call the operator routes with the credential in the session's cookie.
+const CONSOLE_ROUTES: [(&str, &str); 5] = [
+    ("get", "/console"),
+    ("get", "/console/"),
+    ("get", "/console/{*page}"),
+    ("get", "/console/files/{file}"),
+    ("post", "/console/call"),
+];
+
+/// Returns every route of a node with its rule. A model route appears once, under `/v1`.
+pub fn route_rules() -> Vec<RouteRule> {
+    let operator = table::routes().into_iter().chain(user_routes()).map(|route| {
+        let requirement = match route.access() {
+            Access::Public => Requirement::None,
+            Access::AnyKey => Requirement::Credential("Any key or token"),
+            Access::OwnScope => Requirement::Credential("A sign-in, or a key with the scope `own`"),
+            Access::SignIn => Requirement::Credential("A sign-in"),
+            Access::Roles(roles) => Requirement::Roles(roles),
+        };
+        RouteRule { method: route.method, path: route.full_path(), requirement }
+    });
+    let rule = |method, path: String, requirement| RouteRule { method, path, requirement };
+    let kinds = KINDS.into_iter().map(|kind| (if kind.sent == Sent::Socket { "get" } else { "post" }, kind.path));
+    let model_routes = MODEL_ROUTES.into_iter().chain(kinds);
+    let with_scope = Requirement::Credential("A key or token with the endpoint's scope");
+    operator
+        .chain(model_routes.map(|(method, path)| rule(method, format!("/v1{path}"), with_scope.clone())))
+        .chain(
+            CONSOLE_ROUTES
+                .map(|(method, path)| rule(method, path.to_owned(), Requirement::Credential("A console session"))),
+        )
+        .chain(PUBLIC_ROUTES.map(|(method, path)| rule(method, path.to_owned(), Requirement::None)))
+        .collect()
+}
+
+/// Returns the paths that a router serves and the route table lacks. Debug builds of a node check this at startup, so every test fails.
+pub fn paths_without_rule(router: &Router) -> Vec<String> {
+    let rules = route_rules();
+    let has_rule = |path: &str| {
+        let canonical = MODEL_BASES.iter().filter_map(|base| Some(format!("/v1{}", path.strip_prefix(base)?)));
+        let is_fallback =
+            path == ROOT || path == format!("{ROOT}/{{*rest}}") || path == "/" || path.contains("__private__");
+        is_fallback || canonical.chain([path.to_owned()]).any(|path| rules.iter().any(|rule| rule.path == path))
+    };
+    // axum lists a router's paths only in its `Debug` output.
+    let listed = format!("{router:?}");
+    let paths = listed.split('"').filter(|text| text.starts_with('/'));
+    paths.filter(|path| !has_rule(path)).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_route_that_is_not_in_the_table_is_found() {
+        let router =
+            Router::new().route("/anthropic/v1/messages", get(async || "")).route("/api/v1/me/new", get(async || ""));
+        assert_eq!(paths_without_rule(&router), ["/api/v1/me/new"]);
+    }
+}

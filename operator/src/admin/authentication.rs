@@ -1,0 +1,104 @@
+//! Identifies the caller of an operator route, and applies the route's access rule before the handler runs.
+
+use super::Admin;
+use super::route::Access;
+use super::who::{Action, Who};
+use crate::error::AdminError;
+use axum::extract::{FromRequestParts, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use engine::Arrival;
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use std::net::IpAddr;
+use std::sync::Arc;
+use store::identity::{Actor, ConsoleSession, KeyRef, LookupError, Role, RouteGroup, Verdicts};
+
+/// Runs the route if its rule allows the caller.
+pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, request: Request, next: Next) -> Response {
+    if access == Access::Public {
+        return next.run(request).await;
+    }
+    let (mut head, body) = request.into_parts();
+    let client = head.extensions.get::<Arrival>().and_then(|arrival| arrival.client);
+    // The layer around all admin routes has identified the caller already.
+    let known = head.extensions.remove::<Who>();
+    let is_first_check = known.is_none();
+    let who = match known {
+        Some(who) => Ok(who),
+        None => authenticate(&admin, &access, &head, client).await,
+    };
+    match who.and_then(|who| who.authorize(Action::Call(&access)).map(|()| who)) {
+        Ok(who) => {
+            head.extensions.insert(who);
+            next.run(Request::from_parts(head, body)).await
+        }
+        Err(error) => {
+            if let (Some(client), AdminError::Unauthorized | AdminError::Forbidden(_), true) =
+                (client, &error, is_first_check)
+            {
+                admin.rejected_clients.log(client, "an admin request was refused", &error);
+            }
+            error.into_response()
+        }
+    }
+}
+
+async fn authenticate(admin: &Admin, access: &Access, head: &Parts, client: Option<IpAddr>) -> Result<Who, AdminError> {
+    let session = head.extensions.get::<ConsoleSession>();
+    if session.is_some_and(|session| admin.keys.is_revoked(&session.hash.0, &[])) {
+        return Err(AdminError::Unauthorized);
+    }
+    // LiteLLM's scripts also send the key without a scheme.
+    let bare =
+        || head.headers.get(AUTHORIZATION)?.to_str().ok()?.rsplit(' ').next().filter(|_| *access == Access::AnyKey);
+    let secret = bearer(&head.headers).or_else(bare).ok_or(AdminError::Unauthorized)?;
+    let is_admin_network = admin.allowed_ips.allows(client);
+    let is_admin_key = admin.key.is(secret);
+    if !is_admin_network && matches!(access, Access::Roles(_)) {
+        // The response must not reveal whether the secret is valid.
+        return Err(address_not_allowed("The admin API", client, "http.admin_allowed_ips"));
+    }
+    if is_admin_key && is_admin_network {
+        return Ok(Who { role: Role::RootAdmin, actor: Actor::root(), caller: None, key: None });
+    }
+    let caller = admin.identity.lookup(secret).await.map_err(|error| match error {
+        LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
+        _ => AdminError::Unauthorized,
+    })?;
+    if !caller.allows_address(client) {
+        return Err(address_not_allowed("This API key", client, "allowed_ips"));
+    }
+    // On routes for their own keys, admins and leads act as ordinary users.
+    let is_personal = matches!(access, Access::OwnScope | Access::SignIn);
+    let has_role = !is_personal && is_admin_network && caller.scopes.allows(RouteGroup::Admin);
+    let role = caller.role.filter(|_| has_role).unwrap_or(Role::GatewayUser);
+    let key = match is_personal && caller.scopes.allows(RouteGroup::Own) {
+        true => Some(Arc::new(admin.identity.key(&KeyRef::Id(caller.key_id)).await?)),
+        false => None,
+    };
+    let actor = Actor::user(&caller.key_name, &caller.key_prefix).with_role(role);
+    Ok(Who { role, actor, caller: Some(caller), key })
+}
+
+fn address_not_allowed(what: &str, client: Option<IpAddr>, setting: &str) -> AdminError {
+    let address = client.map_or_else(|| "an unknown address".to_owned(), |client| client.to_string());
+    AdminError::Forbidden(format!(
+        "{what} cannot be used from {address}. Connect from an allowed network, or ask an admin to change `{setting}`."
+    ))
+}
+
+/// Returns the key or token in the `Authorization` header.
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, secret) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Who {
+    type Rejection = AdminError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminError> {
+        parts.extensions.get::<Self>().cloned().ok_or(AdminError::Unauthorized)
+    }
+}

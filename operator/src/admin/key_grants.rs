@@ -1,0 +1,80 @@
+//! Records where a key's rights come from when an actor creates, changes or rotates the key (decision 0052).
+
+use super::Admin;
+use super::who::{Action, Who};
+use crate::error::AdminError;
+use ledger::model::Priority;
+use store::identity::{Delegation, Key, KeyChange, KeyRef, Role, RouteGroup};
+
+/// Returns whether a change sets a key's priority or its ceiling.
+pub(super) fn sets_priority(change: &KeyChange) -> bool {
+    change.priority.is_some() || change.tier.is_some() || change.ceiling.is_some()
+}
+
+/// Returns the delegation of a new key. An inherited priority comes from the team's member priority, and is not a grant.
+pub(super) fn for_new_key(admin: &Admin, who: &Who, inherits_priority: bool) -> Delegation {
+    let default_priority = Priority(admin.default_priority);
+    let fallback_priority = inherits_priority.then_some(default_priority);
+    let delegation = Delegation { creator: Some(who.role), fallback_priority, ..Delegation::default() };
+    delegation.restricted_to(who.role, default_priority)
+}
+
+/// Adds the key's new delegation to a change.
+pub(super) fn for_change(admin: &Admin, who: &Who, key: &Key, change: &mut KeyChange) -> Result<(), AdminError> {
+    let default_priority = Priority(admin.default_priority);
+    let mut delegation = key.delegation;
+    let is_admin = who.role.is_admin();
+    let changes_owner = change.user.is_some() || change.team.is_some();
+    if change.models.is_some() {
+        delegation.models_bounded = !is_admin;
+    }
+    if sets_priority(change) {
+        // A value that the team limited until now must not come back with the new grant.
+        let [priority, ceiling] = key.effective_priorities();
+        let priority = change.priority.or(change.tier.map(store::identity::Tier::priority)).unwrap_or(priority);
+        change.priority = Some(priority);
+        change.ceiling = change.ceiling.or(Some(ceiling.min(priority)));
+        delegation.fallback_priority = (!is_admin).then_some(default_priority);
+    }
+    if is_admin {
+        let confirms_rights = delegation.creator.is_none() && (change.models.is_some() || sets_priority(change));
+        if changes_owner || confirms_rights {
+            delegation.creator = Some(who.role);
+        }
+        delegation.team_fixed &= change.team.is_none();
+        if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Admin)) {
+            delegation.role_limit = Some(who.role).filter(|role| *role != Role::RootAdmin);
+        }
+    } else if changes_owner {
+        who.authorize(Action::ReissueKey(key, default_priority))?;
+        delegation = delegation.restricted_to(who.role, default_priority);
+        change.team = Some(who.team()?);
+    }
+    if delegation != key.delegation {
+        change.delegation = Some(delegation);
+        // The delegation was computed from this version.
+        change.version = change.version.or(Some(key.version));
+    }
+    Ok(())
+}
+
+/// Restricts a key before its new secret is returned. `team` is the team that the key must stay in.
+pub(super) async fn restrict(
+    admin: &Admin,
+    who: &Who,
+    key: &Key,
+    delegation: Delegation,
+    team: Option<[u8; 16]>,
+) -> Result<(), AdminError> {
+    if delegation == key.delegation {
+        return Ok(());
+    }
+    let change = KeyChange {
+        delegation: Some(delegation),
+        team: team.map(Some),
+        version: Some(key.version),
+        ..KeyChange::default()
+    };
+    admin.identity.update_key(&KeyRef::Id(key.caller.key_id), &change, &who.actor).await?;
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! Carries the usage of a member's revoked keys over to a new key, so that recreating a key does not reset its quotas.
+
+use crate::admin::Admin;
+use crate::admin::who::Who;
+use crate::error::AdminError;
+use crate::quotas::QuotaUse;
+use ledger::model::{QuotaKind, Scope, ScopeKind};
+use serde_json::json;
+use std::time::Duration;
+use store::identity::{Key, OutsideChange, quota_name};
+
+/// The pause between checks for running requests of a revoked key.
+const POLL: Duration = Duration::from_millis(100);
+/// The number of such checks.
+const POLLS_MAX: u32 = 50;
+
+/// Starts each quota of a new key at the highest usage among the user's revoked keys with the same profile. Each of those keys started at
+/// the usage of its predecessors, so the highest value is the total.
+pub(super) async fn carry_over(admin: &Admin, who: &Who, key: &Key) -> Result<(), AdminError> {
+    let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
+    let Some((user, profile)) = key.caller.user.zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
+        return Ok(());
+    };
+    let revoked = admin.identity.revoked_keys(user, profile).await?;
+    if revoked.is_empty() {
+        return Ok(());
+    }
+    let usage = settled_usage(admin, &revoked).await?;
+    let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
+    let limits = key.limits.tenant(scope, key.version);
+    let highest = |kind| usage.iter().filter(|quota| quota.kind == kind).map(|quota| quota.used).max().unwrap_or(0);
+    let adjustments = kinds.into_iter().map(|kind| (limits, kind, i64::try_from(highest(kind)).unwrap_or(i64::MAX)));
+    let adjustments: Vec<_> = adjustments.filter(|(_, _, used)| *used > 0).collect();
+    if adjustments.is_empty() {
+        return Ok(());
+    }
+    admin.quotas.adjust_all(&adjustments, &who.actor.to_string()).await?;
+    for (_, kind, delta) in adjustments {
+        let event = OutsideChange {
+            actor: who.actor.clone(),
+            action: "quota.adjust".to_owned(),
+            target_kind: "quota",
+            target_name: store::written::scope(scope),
+            detail: json!({ "quota": quota_name(kind), "delta": delta, "reason": "carried over from a revoked key" }),
+        };
+        admin.identity.note(event).await;
+    }
+    Ok(())
+}
+
+/// Returns the usage of revoked keys after their last requests have settled on all nodes.
+async fn settled_usage(admin: &Admin, keys: &[[u8; 16]]) -> Result<Vec<QuotaUse>, AdminError> {
+    for _ in 0..POLLS_MAX {
+        if !admin.capacity.leader().catches_up().await {
+            return Err(AdminError::Unavailable("the cluster's leader".to_owned()));
+        }
+        let usage = keys.iter().flat_map(|id| admin.quotas.of(Scope { kind: ScopeKind::Key, id: *id }));
+        let usage: Vec<QuotaUse> = usage.collect();
+        if usage.iter().all(|quota| quota.pending == 0) {
+            return Ok(usage);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    let problem = "a key that you revoked still has running requests. Try again when they complete".to_owned();
+    Err(AdminError::Conflict { field: "name".to_owned(), problem })
+}

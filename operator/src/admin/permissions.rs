@@ -1,0 +1,55 @@
+//! Loads the facts that an authorization decision depends on, and passes them to [`Who::authorize`].
+
+use super::Admin;
+use super::who::{Action, Who};
+use crate::error::AdminError;
+use ledger::model::ScopeKind;
+use store::identity::{Key, Owner, OwnerChange, Role, UserTies};
+
+const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend an admin's team or change an admin's allowed IPs.";
+
+/// Authorizes any change of a user or a team, and returns the user's ties if they matter for the caller's role.
+pub(super) async fn change_owner(admin: &Admin, who: &Who, owner: &Owner) -> Result<UserTies, AdminError> {
+    let ties = match who.role == Role::TeamLead && owner.scope.kind == ScopeKind::User {
+        true => admin.identity.user_ties(owner.scope.id).await?,
+        false => UserTies::default(),
+    };
+    who.authorize(Action::ChangeOwner(owner, &ties))?;
+    Ok(ties)
+}
+
+/// Authorizes any change of a key.
+pub(super) async fn change_key(admin: &Admin, who: &Who, key: &Key) -> Result<(), AdminError> {
+    who.authorize(Action::ChangeKey(&key.caller))?;
+    match key.caller.user.filter(|_| who.role == Role::TeamLead && key.is_of_sign_in()) {
+        Some(user) => who.authorize(Action::ChangeSignInKey(&admin.identity.user_ties(user).await?)),
+        None => Ok(()),
+    }
+}
+
+/// Authorizes a change of a team that also decides whether its members can use the admin routes.
+pub(super) async fn change_team_access(
+    admin: &Admin,
+    who: &Who,
+    team: &Owner,
+    change: &OwnerChange,
+) -> Result<(), AdminError> {
+    if team.scope.kind != ScopeKind::Team || who.role == Role::RootAdmin {
+        return Ok(());
+    }
+    let mut changes_access = change.suspended.is_some_and(|suspended| suspended != team.suspended_at.is_some())
+        || change.allowed_ips.as_ref().is_some_and(|list| *list != team.allowed_ips);
+    if let Some(name) = &change.profile {
+        let profile = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name.trim());
+        changes_access |= profile.map(|profile| profile.allowed_ips).unwrap_or_default() != team.profile_allowed_ips;
+    }
+    if changes_access && admin.identity.team_has_admin(team.scope.id).await? {
+        return who.root(ADMINS_AFFECTED);
+    }
+    Ok(())
+}
+
+/// Authorizes a change of a profile's IP allow-list.
+pub(super) async fn change_profile_access(admin: &Admin, who: &Who, profile: &str) -> Result<(), AdminError> {
+    if admin.identity.profile_has_admin(profile).await? { who.root(ADMINS_AFFECTED) } else { Ok(()) }
+}

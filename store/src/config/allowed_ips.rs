@@ -1,0 +1,114 @@
+//! IP allow-lists: the networks that a credential's requests must come from.
+
+use ipnet::IpNet;
+use serde::{Serialize, Serializer};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The maximum number of networks in one list.
+const NETWORKS_MAX: usize = 256;
+
+/// A list of networks. An empty list allows every address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AllowedIps(Arc<[IpNet]>);
+
+impl AllowedIps {
+    /// Parses addresses and networks in CIDR notation.
+    ///
+    /// # Errors
+    /// A message about the first entry that is not valid.
+    pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, String> {
+        if entries.len() > NETWORKS_MAX {
+            return Err(format!("has {} entries, and the limit is {NETWORKS_MAX}", entries.len()));
+        }
+        entries.iter().map(|entry| parse_network(entry.as_ref())).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns whether a request from this address is allowed. An unknown address passes only an empty list.
+    pub fn allows(&self, client: Option<IpAddr>) -> bool {
+        let is_listed = |client: IpAddr| self.0.iter().any(|network| network.contains(&client.to_canonical()));
+        self.is_empty() || client.is_some_and(is_listed)
+    }
+
+    /// Returns whether the list allows every address.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the networks in CIDR notation.
+    pub fn to_strings(&self) -> Vec<String> {
+        self.0.iter().map(ToString::to_string).collect()
+    }
+
+    /// Returns the stored form, which is `None` for an empty list.
+    pub(crate) fn encode(&self) -> Option<String> {
+        (!self.is_empty()).then(|| serde_json::Value::from(self.to_strings()).to_string())
+    }
+
+    /// Parses the stored form.
+    pub(crate) fn decode(text: &str) -> Option<Self> {
+        Self::parse(&serde_json::from_str::<Vec<String>>(text).ok()?).ok()
+    }
+}
+
+impl Serialize for AllowedIps {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.to_strings().serialize(serializer)
+    }
+}
+
+fn parse_network(entry: &str) -> Result<IpNet, String> {
+    let entry = entry.trim();
+    if let Ok(address) = entry.parse::<IpAddr>() {
+        return Ok(address.to_canonical().into());
+    }
+    let Ok(network) = entry.parse::<IpNet>() else {
+        let shown: String = entry.chars().take(64).flat_map(char::escape_debug).collect();
+        return Err(format!("`{shown}` is not an IP address or a network, e.g. 192.0.2.7 or 10.0.0.0/8"));
+    };
+    if network.addr().to_canonical() != network.addr() {
+        return Err(format!("`{entry}` is an IPv4 network in IPv6 notation. Use IPv4 notation, e.g. 10.0.0.0/8"));
+    }
+    if network.trunc() != network {
+        return Err(format!("`{entry}` is ambiguous. Use {} or {}", network.addr(), network.trunc()));
+    }
+    Ok(network)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_allows_only_its_networks() {
+        let list = AllowedIps::parse(&["10.0.0.0/8", " 192.0.2.7 ", "2001:db8::/32"]).unwrap();
+        for (client, expected) in [
+            ("10.255.0.1", true),
+            ("::ffff:10.0.0.1", true),
+            ("192.0.2.7", true),
+            ("2001:db8::1", true),
+            ("11.0.0.1", false),
+            ("192.0.2.8", false),
+            ("2001:db9::1", false),
+        ] {
+            assert_eq!(list.allows(Some(client.parse().unwrap())), expected, "{client}");
+        }
+        assert!(!list.allows(None) && AllowedIps::default().allows(None));
+        assert_eq!(AllowedIps::decode(&list.encode().unwrap()), Some(list));
+    }
+
+    #[test]
+    fn invalid_and_ambiguous_entries_are_rejected() {
+        for (entry, expected) in [
+            ("office", "is not an IP address"),
+            ("", "is not an IP address"),
+            ("10.0.0.0/33", "is not an IP address"),
+            ("10.0.0.5/8", "Use 10.0.0.5 or 10.0.0.0/8"),
+            ("::ffff:10.0.0.0/104", "Use IPv4 notation"),
+        ] {
+            let error = AllowedIps::parse(&[entry]).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+        assert!(AllowedIps::parse(&["::1"; NETWORKS_MAX + 1]).is_err());
+    }
+}

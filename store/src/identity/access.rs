@@ -1,0 +1,127 @@
+//! Provides the facts that authorization decisions need, and the operations that end sign-ins.
+
+use super::{Actor, Identity, Key, KeyHash, Owner, StoreError};
+use ledger::model::ScopeKind;
+use std::collections::{BTreeSet, HashSet};
+
+/// A browser's console session. The console attaches it to the requests that it makes in the same process.
+#[derive(Clone, Copy, Debug)]
+pub struct ConsoleSession {
+    /// The value that the cluster revokes when the user signs out.
+    pub hash: KeyHash,
+    /// The time at which the session's cookie expires, in microseconds of the wall clock.
+    pub expires_at: u64,
+}
+
+/// A user's connections to teams and admins, which a team lead's change could affect.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UserTies {
+    /// The teams that the user belongs to or has an active key in.
+    pub teams: BTreeSet<[u8; 16]>,
+    /// Whether the user has an active key that an admin or an earlier release created.
+    pub has_admin_keys: bool,
+}
+
+/// A secret that an interactive sign-in received.
+#[derive(Clone, Debug)]
+pub struct SignInSecret {
+    /// The user who signed in.
+    pub user: [u8; 16],
+    /// The user, as the author of audit events.
+    pub actor: Actor,
+    /// The time at which the secret expires, in microseconds of the wall clock.
+    pub expires_at: u64,
+}
+
+impl Identity {
+    /// Returns the sign-in that has this secret, even if its user is suspended.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn sign_in_secret(&self, hash: &KeyHash) -> Result<Option<SignInSecret>, StoreError> {
+        self.read(self.store().sign_in_secret(hash)).await
+    }
+
+    /// Returns a user's connections to teams and admins.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn user_ties(&self, user: [u8; 16]) -> Result<UserTies, StoreError> {
+        self.read(self.store().user_ties(user)).await
+    }
+
+    /// Returns whether an admin is a member of this team or has a key in it.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn team_has_admin(&self, team: [u8; 16]) -> Result<bool, StoreError> {
+        self.read(self.store().team_has_admin(team)).await
+    }
+
+    /// Returns whether this profile applies to an admin, an admin's key or an admin's team.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn profile_has_admin(&self, profile: &str) -> Result<bool, StoreError> {
+        self.read(self.store().profile_has_admin(profile)).await
+    }
+
+    /// Returns the IDs of a user's most recently revoked keys that had this profile.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn revoked_keys(&self, user: [u8; 16], profile: &str) -> Result<Vec<[u8; 16]>, StoreError> {
+        self.read(self.store().revoked_keys(user, profile)).await
+    }
+
+    /// Returns the active keys of unknown origin that exceed their team's member models or member priority.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn unknown_keys_exceeding_team(&self) -> Result<Vec<Key>, StoreError> {
+        self.read(self.store().unknown_keys_exceeding_team()).await
+    }
+
+    /// Returns the hashed origins of imported users or teams that were removed.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn removed_origins(&self, kind: ScopeKind) -> Result<HashSet<String>, StoreError> {
+        self.read(self.store().removed_origins(kind)).await
+    }
+
+    /// Returns whether the database has users that an earlier release created.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
+        self.read(self.store().is_upgraded_install()).await
+    }
+
+    /// Returns the IDs of the keys that hold a user's sign-ins and tokens.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn sign_in_keys(&self, user: [u8; 16]) -> Result<Vec<[u8; 16]>, StoreError> {
+        self.read(self.store().sign_in_keys(user)).await
+    }
+
+    /// Removes a user's link to an identity provider, and revokes the user's sign-ins and tokens in the database.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn unlink_user(&self, user: &Owner, actor: &Actor) -> Result<(), StoreError> {
+        let hashes = self.change(self.store().unlink(user, actor)).await?;
+        self.drop_everywhere(&hashes).await;
+        self.doubt(user.scope);
+        Ok(())
+    }
+
+    /// Cancels the device logins that a sign-in approved, and returns the hashes of the secrets that programs already received.
+    ///
+    /// # Errors
+    /// See [`StoreError`].
+    pub async fn cancel_device_logins(&self, user: [u8; 16], ends_at: u64) -> Result<Vec<KeyHash>, StoreError> {
+        self.change(self.store().cancel_device_logins(user, ends_at)).await
+    }
+}

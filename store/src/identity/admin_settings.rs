@@ -1,0 +1,182 @@
+//! Records the restrictions that an admin set on a key or a user, so that a team lead cannot loosen them.
+
+use super::limit_table::{LIMITS, LimitRow};
+use super::limits::Limits;
+use super::store::StoreError;
+use crate::config::AllowedIps;
+use std::collections::BTreeMap;
+
+pub(super) const SUSPENDED: &str = "suspended";
+pub(super) const PROFILE: &str = "profile";
+pub(super) const ALLOWED_IPS: &str = "allowed_ips";
+pub(super) const EXPIRY: &str = "expires_at";
+pub(super) const END_USERS: &str = "people_by";
+
+/// The restrictions by field name. A limit or an expiry has the highest value that a lead can set, and other fields have 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AdminSettings(BTreeMap<String, u64>);
+
+/// The fields that restrict a key or a user.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Restrictions {
+    pub(super) limits: Limits,
+    pub(super) suspended: bool,
+    pub(super) profile: String,
+    pub(super) allowed_ips: AllowedIps,
+    pub(super) expires_at: Option<u64>,
+    /// The key's `people_by` and `people_profile`.
+    pub(super) end_users: [String; 2],
+}
+
+impl AdminSettings {
+    /// Parses the stored form. A row from an earlier release has none, and its suspension counts as an admin's.
+    pub(super) fn decode(text: Option<&str>, is_suspended: bool) -> Result<Self, StoreError> {
+        match text {
+            Some(text) => {
+                serde_json::from_str(text).map(Self).map_err(|_| StoreError::Corrupt("admin_settings".into()))
+            }
+            None => Ok(Self(is_suspended.then(|| (SUSPENDED.to_owned(), 1)).into_iter().collect())),
+        }
+    }
+
+    /// Returns the stored form.
+    pub(super) fn encode(&self) -> String {
+        serde_json::to_string(&self.0).expect("a map of numbers is valid JSON")
+    }
+
+    /// Returns whether an admin set no restriction.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether an admin suspended the key or the user.
+    pub fn has_suspension(&self) -> bool {
+        self.0.contains_key(SUSPENDED)
+    }
+
+    /// Records the new values of the fields that an admin has set.
+    pub(super) fn record(&mut self, new: &Restrictions, is_set: impl Fn(&str) -> bool) {
+        self.record_limits("", &new.limits, &is_set);
+        for (name, value) in [
+            (SUSPENDED, u64::from(new.suspended)),
+            (PROFILE, u64::from(!new.profile.is_empty())),
+            (ALLOWED_IPS, u64::from(!new.allowed_ips.is_empty())),
+            (EXPIRY, new.expires_at.unwrap_or(0)),
+            (END_USERS, u64::from(new.end_users.iter().all(|field| !field.is_empty()))),
+        ] {
+            self.store(name.to_owned(), value, is_set(name));
+        }
+    }
+
+    /// Records limits. The prefix identifies a group of models, or is empty.
+    pub(super) fn record_limits(&mut self, prefix: &str, new: &Limits, is_set: impl Fn(&str) -> bool) {
+        for row in &LIMITS {
+            self.store(format!("{prefix}{}", row.name), row.of(new), is_set(row.name));
+        }
+    }
+
+    fn store(&mut self, name: String, value: u64, is_set: bool) {
+        if value == 0 {
+            self.0.remove(&name);
+        } else if is_set {
+            self.0.insert(name, value);
+        }
+    }
+
+    /// Rejects a lead's change that loosens a recorded restriction.
+    pub(super) fn check(&self, old: &Restrictions, new: &Restrictions) -> Result<(), StoreError> {
+        self.check_limits("", &old.limits, &new.limits)?;
+        let has = |name: &str| self.0.contains_key(name);
+        let expiry = |fields: &Restrictions| fields.expires_at.unwrap_or(0);
+        for (name, is_loosened) in [
+            (SUSPENDED, has(SUSPENDED) && !new.suspended),
+            (PROFILE, has(PROFILE) && new.profile != old.profile),
+            (ALLOWED_IPS, has(ALLOWED_IPS) && new.allowed_ips != old.allowed_ips),
+            (EXPIRY, self.is_exceeded(EXPIRY, expiry(old), expiry(new))),
+            (END_USERS, has(END_USERS) && new.end_users != old.end_users),
+        ] {
+            if is_loosened {
+                return Err(set_by_admin(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects a lead's change that loosens a recorded limit. The prefix identifies a group of models, or is empty.
+    pub(super) fn check_limits(&self, prefix: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
+        let has = |name: &str| self.0.contains_key(&format!("{prefix}{name}"));
+        let becomes_soft =
+            |row: &LimitRow| row.quota().is_some_and(|kind| new.soft_quotas.has(kind) && !old.soft_quotas.has(kind));
+        for row in LIMITS.iter().filter(|row| has(row.name)) {
+            // A larger burst raises a rate limit, and a new time zone can start a new quota period.
+            let raises_burst = match row.name {
+                "rps" | "rpm" => new.burst_requests > old.burst_requests && !has("burst_requests"),
+                "tpm" => new.burst_tokens > old.burst_tokens && !has("burst_tokens"),
+                _ => false,
+            };
+            let is_raised = self.is_exceeded(&format!("{prefix}{}", row.name), row.of(old), row.of(new));
+            if is_raised || raises_burst || becomes_soft(row) {
+                return Err(set_by_admin(row.name));
+            }
+        }
+        let has_quota = || {
+            let mut quotas = LIMITS.iter().filter(|row| row.quota().is_some());
+            quotas.any(|row| self.0.keys().any(|name| name.ends_with(row.name))) || self.0.contains_key(PROFILE)
+        };
+        if new.time_zone != old.time_zone && has_quota() { Err(set_by_admin("time_zone")) } else { Ok(()) }
+    }
+
+    /// Adds the limits that a recorded profile currently sets.
+    pub(super) fn include_profile(&mut self, profile: &Limits) {
+        if self.0.contains_key(PROFILE) {
+            let limits = LIMITS.iter().filter(|row| row.of(profile) > 0);
+            self.0.extend(limits.map(|row| (row.name.to_owned(), row.of(profile))));
+        }
+    }
+
+    /// Returns whether a value, where 0 means unlimited, grows beyond its recorded maximum.
+    fn is_exceeded(&self, name: &str, old: u64, new: u64) -> bool {
+        self.0.get(name).is_some_and(|most| new != old && (new == 0 || new > old.max(*most)))
+    }
+}
+
+fn set_by_admin(field: &str) -> StoreError {
+    StoreError::Forbidden(match field {
+        SUSPENDED => "An admin set this suspension. Ask an admin to lift it.".to_owned(),
+        _ => format!("An admin set `{field}`, so a team lead cannot raise or remove it. Ask an admin to change it."),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::{LimitsChange, SoftQuotas};
+
+    fn with(limits: &[(&str, u64)]) -> Restrictions {
+        let mut change = LimitsChange::default();
+        limits.iter().for_each(|&(name, value)| change.set(name, Some(value)));
+        Restrictions { limits: change.over(Limits::default()), ..Restrictions::default() }
+    }
+
+    #[test]
+    fn a_lead_can_tighten_an_admins_limit_and_restore_it_but_not_exceed_it() {
+        let mut settings = AdminSettings::default();
+        settings.record(&with(&[("budget_nano_usd", 50), ("rpm", 60)]), |name| name == "budget_nano_usd");
+        for (old, new, is_allowed) in [(50, 10, true), (10, 50, true), (50, 51, false), (50, 0, false), (90, 80, true)]
+        {
+            let result =
+                settings.check(&with(&[("budget_nano_usd", old), ("rpm", 60)]), &with(&[("budget_nano_usd", new)]));
+            assert_eq!(result.is_ok(), is_allowed, "{old} to {new}");
+        }
+        let old = with(&[("budget_nano_usd", 50)]);
+        let mut soft = old.clone();
+        soft.limits.soft_quotas = SoftQuotas::parse(["budget_nano_usd"]).unwrap();
+        assert!(settings.check(&old, &soft).is_err());
+    }
+
+    #[test]
+    fn a_suspension_from_an_earlier_release_counts_as_an_admins() {
+        assert!(AdminSettings::decode(None, true).unwrap().has_suspension());
+        assert!(AdminSettings::decode(Some("{}"), true).unwrap().is_empty());
+    }
+}

@@ -1,0 +1,129 @@
+//! Limits a key to the rights that its creator had and that its owner has now (decision 0052).
+//!
+//! A key stores where its rights came from. Its effective rights are computed from the current user and team whenever the key is loaded.
+
+use super::caller::ModelPatterns;
+use super::people::MemberKeys;
+use super::record::Record;
+use super::scopes::Role;
+use ledger::model::Priority;
+
+/// The origin of a key's rights. The default describes a key from an earlier release, which has no additional limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Delegation {
+    /// The role of the key's creator, if it is known.
+    pub creator: Option<Role>,
+    /// The strongest role that the key can act with.
+    pub role_limit: Option<Role>,
+    /// Whether the key never takes its user's teams.
+    pub team_fixed: bool,
+    /// Whether the team's current member models limit the key's models.
+    pub models_bounded: bool,
+    /// If set, the team's current member priority limits the key's priority. This value applies in a team that has none.
+    pub fallback_priority: Option<Priority>,
+}
+
+/// The current state of a key's user and team.
+#[derive(Clone, Debug)]
+pub(super) struct OwnerState {
+    /// The member settings of the key's team.
+    pub(super) members: MemberKeys,
+    /// Whether the key's team is its user's primary team.
+    pub(super) is_primary_team: bool,
+    /// Whether the key's user belongs to the key's team. True for a key without a user.
+    pub(super) is_member: bool,
+}
+
+impl Delegation {
+    /// Returns the delegation of a key whose secret an actor with this role has received.
+    #[must_use]
+    pub fn restricted_to(self, role: Role, default_priority: Priority) -> Self {
+        match role {
+            Role::RootAdmin => self,
+            Role::GatewayAdmin => self.with_role_limit(role),
+            Role::TeamLead | Role::Auditor | Role::Finance | Role::GatewayUser => Self {
+                creator: if self.creator == Some(Role::TeamLead) { self.creator } else { Some(role) },
+                role_limit: Some(Role::GatewayUser),
+                team_fixed: self.team_fixed || role == Role::TeamLead,
+                models_bounded: true,
+                fallback_priority: Some(default_priority),
+            },
+        }
+    }
+
+    /// Returns the delegation with an additional limit on its role.
+    #[must_use]
+    pub fn with_role_limit(self, role: Role) -> Self {
+        Self { role_limit: Some(self.role_limit.map_or(role, |limit| limit.intersect(role))), ..self }
+    }
+
+    /// Returns the most urgent priority that the key can use in a team with this member priority.
+    pub fn priority_bound(self, member_priority: Option<Priority>) -> Priority {
+        self.fallback_priority.map_or(Priority(0), |fallback| member_priority.unwrap_or(fallback))
+    }
+
+    /// Reduces a record to the key's effective rights. Returns false if the key's user has lost the team that the key depends on.
+    pub(super) fn apply(self, record: &mut Record, owner: &OwnerState, is_sign_in: bool) -> bool {
+        // A lead's role applies only to the team that she leads now.
+        let leads_elsewhere = record.role == Some(Role::TeamLead) && !owner.is_primary_team;
+        let limit = if leads_elsewhere { Some(Role::GatewayUser) } else { self.role_limit };
+        record.role = record.role.map(|role| limit.map_or(role, |limit| role.intersect(limit)));
+        let bound = self.priority_bound(owner.members.priority).0;
+        record.priority = record.priority.max(bound);
+        record.ceiling = record.ceiling.max(bound);
+        if self.models_bounded {
+            // An empty list would allow every model. The empty pattern matches none.
+            record.models = common_models(&record.models, &owner.members.models).unwrap_or_else(|| vec![String::new()]);
+        }
+        match self.creator {
+            Some(Role::TeamLead) => owner.is_member,
+            // Without a team, nothing would limit a key that a member created.
+            Some(Role::GatewayUser) => is_sign_in || record.team.is_some() && owner.is_member,
+            _ => true,
+        }
+    }
+}
+
+/// Returns the model patterns that both a key and a team allow, or `None` if they have none in common.
+pub(super) fn common_models(key: &[String], team: &[String]) -> Option<Vec<String>> {
+    if key.is_empty() || team.is_empty() {
+        return Some(key.to_vec());
+    }
+    let within = |some: &[String], others: &[String]| {
+        let allowed = ModelPatterns::new(others);
+        some.iter().filter(|model| allowed.allows(model)).cloned().collect::<Vec<_>>()
+    };
+    let mut both = within(key, team);
+    let more: Vec<String> = within(team, key).into_iter().filter(|model| !both.contains(model)).collect();
+    both.extend(more);
+    Some(both).filter(|both| !both.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restriction_never_widens_a_delegation() {
+        let from_lead = Delegation::default().restricted_to(Role::TeamLead, Priority(5));
+        for role in Role::ALL {
+            assert_eq!(from_lead.restricted_to(role, Priority(5)), from_lead, "{role:?}");
+        }
+        let from_admin = Delegation::default().restricted_to(Role::GatewayAdmin, Priority(5));
+        assert_eq!(from_admin, Delegation { role_limit: Some(Role::GatewayAdmin), ..Delegation::default() });
+    }
+
+    #[test]
+    fn common_models_are_allowed_by_both_lists() {
+        let list = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+        for (key, team, expected) in [
+            ("opus gpt-4", "gpt-*", Some("gpt-4")),
+            ("gpt-*", "gpt-4 opus", Some("gpt-4")),
+            ("opus", "opus", Some("opus")),
+            ("opus", "", Some("opus")),
+            ("opus", "gpt-*", None),
+        ] {
+            assert_eq!(common_models(&list(key), &list(team)), expected.map(list), "{key} in {team}");
+        }
+    }
+}

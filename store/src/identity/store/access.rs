@@ -1,0 +1,87 @@
+//! Queries for authorization decisions and security findings.
+
+use super::keys::keys_where;
+use super::{Store, StoreError, rows};
+use crate::db::sql::{sql, sql_of};
+use crate::identity::access::UserTies;
+use crate::identity::key::{Key, hashed_origin};
+use ledger::model::{Priority, ScopeKind};
+use std::collections::HashSet;
+
+/// The number of revoked keys that a new key inherits usage from: twice the largest number of keys that a member can have.
+const REVOKED_KEYS_MAX: u64 = 2_000;
+/// The number of keys that one query of a scan reads.
+const SCAN_PAGE: u64 = 1_000;
+
+const IS_ADMIN: &str = "u.role IN ('root_admin', 'gateway_admin') AND u.disabled_at IS NULL";
+/// The teams of the user `u`.
+const TEAMS_OF_USER: &str = "SELECT u.team_id UNION SELECT team_id FROM more_teams WHERE user_id = u.id \
+                             UNION SELECT team_id FROM api_keys WHERE user_id = u.id AND revoked_at IS NULL";
+
+impl Store {
+    pub(in crate::identity) async fn user_ties(&self, user: [u8; 16]) -> Result<UserTies, StoreError> {
+        let query = sql_of(format!(
+            "SELECT t.id FROM users AS u JOIN teams AS t ON t.id IN ({TEAMS_OF_USER}) WHERE u.id = $1 AND t.disabled_at IS NULL"
+        ));
+        let teams = self.all(query.bind(user)).await?.iter().map(|row| row.bytes("id")).collect::<Result<_, _>>()?;
+        let admin_key = sql("SELECT id FROM api_keys WHERE user_id = $1 AND revoked_at IS NULL \
+                             AND coalesce(creator_role, '') NOT IN ('team_lead', 'gateway_user') LIMIT 1");
+        Ok(UserTies { teams, has_admin_keys: self.database.first(admin_key.bind(user)).await?.is_some() })
+    }
+
+    pub(in crate::identity) async fn team_has_admin(&self, team: [u8; 16]) -> Result<bool, StoreError> {
+        let query = sql_of(format!("SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND $1 IN ({TEAMS_OF_USER}) LIMIT 1"));
+        Ok(self.database.first(query.bind(team)).await?.is_some())
+    }
+
+    pub(in crate::identity) async fn profile_has_admin(&self, profile: &str) -> Result<bool, StoreError> {
+        let query = sql_of(format!(
+            "SELECT u.id FROM users AS u WHERE {IS_ADMIN} AND (u.profile = $1 \
+             OR EXISTS (SELECT 1 FROM api_keys WHERE user_id = u.id AND profile = $1 AND revoked_at IS NULL) \
+             OR EXISTS (SELECT 1 FROM teams AS t WHERE t.profile = $1 AND t.id IN ({TEAMS_OF_USER}))) LIMIT 1"
+        ));
+        Ok(self.database.first(query.bind(profile)).await?.is_some())
+    }
+
+    pub(in crate::identity) async fn revoked_keys(
+        &self,
+        user: [u8; 16],
+        profile: &str,
+    ) -> Result<Vec<[u8; 16]>, StoreError> {
+        let query = sql("SELECT id FROM api_keys WHERE user_id = $1 AND profile = $2 AND revoked_at IS NOT NULL \
+                         ORDER BY revoked_at DESC LIMIT $3");
+        let rows = self.all(query.bind(user).bind(profile).bind(REVOKED_KEYS_MAX)).await?;
+        rows.iter().map(|row| Ok(row.bytes("id")?)).collect()
+    }
+
+    pub(in crate::identity) async fn unknown_keys_exceeding_team(&self) -> Result<Vec<Key>, StoreError> {
+        let mut found = Vec::new();
+        let mut after = [0_u8; 16];
+        loop {
+            let query = keys_where(
+                "id > $1 AND creator_role IS NULL AND revoked_at IS NULL AND disabled_at IS NULL \
+                 AND (member_models IS NOT NULL AND models <> '[]' OR priority_ceiling < member_priority) ORDER BY id LIMIT $2",
+            );
+            let page = self.all(query.bind(after).bind(SCAN_PAGE)).await?;
+            let Some(last) = page.last() else { return Ok(found) };
+            after = last.bytes("id")?;
+            for row in &page {
+                // In a team without a member priority, only an admin can have set an urgent one.
+                found.extend(Some(rows::key(row)?).filter(|key| key.exceeds_team(Priority(0))));
+            }
+        }
+    }
+
+    pub(in crate::identity) async fn removed_origins(&self, kind: ScopeKind) -> Result<HashSet<String>, StoreError> {
+        let query = sql(match kind {
+            ScopeKind::Team => "SELECT origin FROM teams WHERE disabled_at IS NOT NULL AND origin IS NOT NULL",
+            _ => "SELECT origin FROM users WHERE disabled_at IS NOT NULL AND origin IS NOT NULL",
+        });
+        self.all(query).await?.iter().map(|row| Ok(hashed_origin(&row.text("origin")?))).collect()
+    }
+
+    pub(in crate::identity) async fn is_upgraded_install(&self) -> Result<bool, StoreError> {
+        let query = sql("SELECT created_at FROM users WHERE creator_role IS NULL ORDER BY created_at LIMIT 1");
+        Ok(self.database.first(query).await?.is_some())
+    }
+}

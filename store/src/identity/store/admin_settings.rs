@@ -1,0 +1,74 @@
+//! Records an admin's restrictions and enforces them against team leads, in the transaction of the change.
+
+use super::audit::Actor;
+use super::{StoreError, profiles};
+use crate::db::Change;
+use crate::db::sql::{Row, sql};
+use crate::identity::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
+use crate::identity::scopes::Role;
+
+/// Reads the settings from a row with the column `admin_settings`.
+pub(super) fn read(row: &Row, suspended_column: &str) -> Result<AdminSettings, StoreError> {
+    let is_suspended = row.optional_whole(suspended_column)?.is_some();
+    AdminSettings::decode(row.optional_text("admin_settings")?.as_deref(), is_suspended)
+}
+
+/// Returns the settings of a new key or user.
+pub(super) fn initial(new: &Restrictions, actor: &Actor) -> AdminSettings {
+    let mut settings = AdminSettings::default();
+    settings.record(new, |_| actor.is_admin());
+    settings
+}
+
+/// A change of a key's or a user's restrictions.
+pub(super) struct Update<'a> {
+    pub(super) settings: &'a AdminSettings,
+    pub(super) old: Restrictions,
+    pub(super) new: Restrictions,
+    /// The role of the user that is changed; `None` for a key.
+    pub(super) user_role: Option<Role>,
+}
+
+impl Update<'_> {
+    /// Returns the settings after the change, or rejects a lead's change that loosens them.
+    pub(super) async fn apply(
+        self,
+        change: &mut Change,
+        actor: &Actor,
+        is_set: impl Fn(&str) -> bool,
+    ) -> Result<AdminSettings, StoreError> {
+        if actor.is_lead() {
+            let mut binding = self.settings.clone();
+            if self.user_role == Some(Role::TeamLead) {
+                // A lead never loosens a lead's limits, including those from an issuer's profile or an earlier release.
+                binding.record(&self.old, |name| name != SUSPENDED);
+            }
+            if let Some(profile) = profiles::find(change, &self.old.profile).await? {
+                binding.include_profile(&profile);
+            }
+            binding.check(&self.old, &self.new)?;
+        }
+        let mut settings = self.settings.clone();
+        settings.record(&self.new, |name| actor.is_admin() && is_set(name));
+        Ok(settings)
+    }
+}
+
+/// Rejects moving a key away from a user who was removed. For a lead, also from a user whom an admin has restricted.
+pub(super) async fn check_key_leaves_user(
+    change: &mut Change,
+    user: [u8; 16],
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    let query = sql("SELECT admin_settings, suspended_at, disabled_at FROM users WHERE id = $1").bind(user);
+    let Some(row) = change.first(query).await? else { return Ok(()) };
+    if row.optional_whole("disabled_at")?.is_some() {
+        let problem = "the key's user was removed, so the key is permanently disabled. Create a new key";
+        return Err(StoreError::Conflict { field: "user", problem });
+    }
+    if actor.is_lead() && !read(&row, "suspended_at")?.is_empty() {
+        let message = "An admin set limits or a suspension on this key's user. Ask an admin to reassign the key.";
+        return Err(StoreError::Forbidden(message.to_owned()));
+    }
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! Links a subject of an identity provider to a user. An email address creates this link once, and only a root admin removes it.
+
+use super::audit::{self, Actor, Target};
+use super::keys::{keys_where, replace_hash};
+use super::people::update;
+use super::{Store, StoreError, commit, outbox, rows};
+use crate::db::Change;
+use crate::db::sql::{Row, sql};
+use crate::identity::people::{Owner, OwnerChange, OwnerRef};
+use crate::identity::scopes::Role;
+use crate::identity::secret::{KeyHash, Secret};
+use crate::identity::vouched::{SignInRejection, Vouched};
+use base::clock::agreed_us;
+use ledger::model::{Scope, ScopeKind};
+use serde_json::json;
+
+/// The stored state of the user that a sign-in belongs to.
+pub(super) struct KnownUser {
+    pub(super) id: [u8; 16],
+    pub(super) role: Role,
+    pub(super) team: Option<[u8; 16]>,
+    /// Tokens that were issued before this time, in seconds, change nothing.
+    pub(super) claims_after: u64,
+    /// Whether this sign-in has created the link.
+    pub(super) is_newly_linked: bool,
+    is_removed: bool,
+}
+
+impl KnownUser {
+    fn from_row(row: &Row) -> Result<Self, StoreError> {
+        Ok(Self {
+            id: row.bytes("id")?,
+            role: rows::optional_role(row, "role")?.unwrap_or(Role::GatewayUser),
+            team: row.optional_bytes("team_id")?,
+            claims_after: row.optional_whole("claims_after")?.unwrap_or(0),
+            is_newly_linked: false,
+            is_removed: row.optional_whole("disabled_at")?.is_some(),
+        })
+    }
+}
+
+/// Returns the user that the subject is linked to, even a removed one, and locks its row.
+pub(super) async fn linked_user(change: &mut Change, claims: &Vouched) -> Result<Option<KnownUser>, StoreError> {
+    for hash in [Some(claims.hash()), claims.former_hash()].into_iter().flatten() {
+        let by_subject = sql(
+            "UPDATE users SET name = name WHERE sign_in = $1 RETURNING id, role, team_id, claims_after, disabled_at",
+        );
+        let mut row = change.first(by_subject.bind(hex::encode(hash.0).as_str())).await?;
+        if row.is_none() {
+            // Earlier releases also linked a token's subject when it differed from the subject of the user's sign-ins.
+            let by_token =
+                sql("UPDATE users SET name = name WHERE id = (SELECT user_id FROM api_keys WHERE key_hash = $1 \
+                                AND origin LIKE 'issuer:%') RETURNING id, role, team_id, claims_after, disabled_at");
+            row = change.first(by_token.bind(hash.0)).await?;
+        }
+        let Some(row) = row else { continue };
+        let user = KnownUser::from_row(&row)?;
+        if hash != claims.hash() {
+            bind_subject(change, user.id, claims).await?;
+        }
+        return Ok(Some(user));
+    }
+    Ok(None)
+}
+
+/// Returns the existing user for a sign-in, linking it by email address if that is allowed. `None` means that a new user can be created.
+pub(super) async fn find_or_link(
+    change: &mut Change,
+    claims: &Vouched,
+    teams: &[[u8; 16]],
+    actor: &Actor,
+) -> Result<Option<KnownUser>, StoreError> {
+    let was_removed = match linked_user(change, claims).await? {
+        Some(user) if !user.is_removed => return Ok(Some(user)),
+        other => other.is_some(),
+    };
+    let unknown = if was_removed { SignInRejection::Removed } else { SignInRejection::Unknown };
+    let Some(email) = &claims.email else {
+        return Err(if was_removed { unknown } else { SignInRejection::NoEmail }.into());
+    };
+    let query = sql("UPDATE users SET name = name WHERE email = $1 AND disabled_at IS NULL \
+                     RETURNING id, role, team_id, claims_after, disabled_at, sign_in, email_set_by");
+    let Some(row) = change.first(query.bind(email.as_str())).await? else {
+        return if claims.may_be_new && !was_removed { Ok(None) } else { Err(unknown.into()) };
+    };
+    let user = KnownUser::from_row(&row)?;
+    if row.optional_text("sign_in")?.is_some() {
+        return Err(SignInRejection::AlreadyLinked.into());
+    }
+    if !claims.is_email_verified {
+        return Err(SignInRejection::UnverifiedEmail.into());
+    }
+    // Outside its own domains, an issuer gets no user who has a role or belongs to another issuer's domain.
+    if !claims.may_be_new && (user.role != Role::GatewayUser || claims.is_other_issuers_domain) {
+        return Err(SignInRejection::OutsideDomains.into());
+    }
+    let has_other_role = claims.role().is_some_and(|role| role != user.role);
+    if rows::optional_role(&row, "email_set_by")? == Some(Role::TeamLead) {
+        if was_removed {
+            return Err(unknown.into());
+        }
+        let is_outside_team = claims.names_teams && user.team.is_none_or(|team| !teams.contains(&team));
+        if has_other_role || is_outside_team {
+            // A lead can enter any address, so the address links only a plain member of her team. Others get a user of their own.
+            if !claims.may_be_new {
+                return Err(unknown.into());
+            }
+            let release = OwnerChange { email: Some(None), ..OwnerChange::default() };
+            update(change, ScopeKind::User, &OwnerRef::Id(user.id), &release, actor).await?;
+            return Ok(None);
+        }
+    }
+    let gains_rights = has_other_role || teams.iter().any(|team| Some(*team) != user.team);
+    freeze_keys(change, &user, gains_rights, actor).await?;
+    bind_subject(change, user.id, claims).await?;
+    let id = hex::encode(user.id);
+    let target = Target { kind: "user", id: &id, name: &claims.name };
+    audit::note(change, actor, "user.link", target, &json!({ "issuer": claims.issuer })).await?;
+    Ok(Some(KnownUser { is_newly_linked: true, ..user }))
+}
+
+/// Stores the link. A removed user gives it up to the user that an admin created in its place.
+pub(super) async fn bind_subject(change: &mut Change, user: [u8; 16], claims: &Vouched) -> Result<(), StoreError> {
+    let subject = hex::encode(claims.hash().0);
+    for text in [
+        "UPDATE users SET sign_in = NULL WHERE sign_in = $2 AND id <> $1",
+        "UPDATE users SET sign_in = $2 WHERE id = $1",
+    ] {
+        change.run(sql(text).bind(user).bind(subject.as_str())).await?;
+    }
+    Ok(())
+}
+
+/// Fixes the role and team of keys that existed before the link, because the person who signs in did not create them.
+/// A key that an admin created keeps following its user, unless the link itself gives the user a role or a team.
+async fn freeze_keys(
+    change: &mut Change,
+    user: &KnownUser,
+    gains_rights: bool,
+    actor: &Actor,
+) -> Result<(), StoreError> {
+    for row in change.all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user.id)).await? {
+        let key = rows::key(&row)?;
+        if !gains_rights && key.delegation.creator.is_some_and(Role::is_admin) {
+            continue;
+        }
+        let role_limit = key.delegation.with_role_limit(user.role).role_limit;
+        let freeze = sql("UPDATE api_keys SET team_id = $2, team_fixed = 1, role_limit = $3 WHERE id = $1");
+        change.run(freeze.bind(key.caller.key_id).bind(key.caller.team).bind(role_limit.map(Role::as_str))).await?;
+        let target = Target { kind: "key", id: &hex::encode(key.caller.key_id), name: &key.caller.key_name };
+        let detail = json!({ "team": key.team_name, "role": role_limit.map(Role::as_str) });
+        audit::note(change, actor, "key.restrict", target, &detail).await?;
+    }
+    outbox::raise_version(change, Scope { kind: ScopeKind::User, id: user.id }).await
+}
+
+/// Revokes a key of sign-ins or tokens and frees its hash, so that the same subject can get a new key.
+pub(super) async fn retire_key(change: &mut Change, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
+    replace_hash(change, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
+    let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
+    change.run(revoke.bind(id).bind(agreed_us())).await?;
+    Ok(())
+}
+
+const SIGN_IN_KEYS: &str =
+    "SELECT id, key_hash FROM api_keys WHERE user_id = $1 AND (origin LIKE 'issuer:%' OR origin LIKE 'sign-in%')";
+
+impl Store {
+    pub(in crate::identity) async fn sign_in_keys(&self, user: [u8; 16]) -> Result<Vec<[u8; 16]>, StoreError> {
+        self.all(sql(SIGN_IN_KEYS).bind(user)).await?.iter().map(|row| Ok(row.bytes("id")?)).collect()
+    }
+
+    /// Removes a user's link, and returns the hashes that caches must drop.
+    pub(in crate::identity) async fn unlink(&self, user: &Owner, actor: &Actor) -> Result<Vec<KeyHash>, StoreError> {
+        let id = user.scope.id;
+        let mut change = self.begin().await?;
+        let unlink = sql("UPDATE users SET sign_in = NULL, email_set_by = $2 WHERE id = $1");
+        change.run(unlink.bind(id).bind(actor.stored_role().as_str())).await?;
+        change.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(id)).await?;
+        let mut hashes = Vec::new();
+        for row in change.all(sql(SIGN_IN_KEYS).bind(id)).await? {
+            hashes.push(KeyHash(row.bytes("key_hash")?));
+            retire_key(&mut change, row.bytes("id")?, actor).await?;
+        }
+        outbox::raise_version(&mut change, user.scope).await?;
+        let target = Target { kind: "user", id: &hex::encode(id), name: &user.name };
+        audit::note(&mut change, actor, "user.unlink", target, &json!({})).await?;
+        commit(change).await?;
+        Ok(hashes)
+    }
+}
