@@ -13,7 +13,7 @@ RERUN_LOG = data/reruns.txt
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas soak sim-replicas sim-groups sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names replicas soak sim-replicas sim-groups sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short monitoring manifests ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -65,6 +65,9 @@ books: services ## usage of REQUESTS (10000) requests over three nodes, each kil
 
 distance: services ## send traffic to providers 150 and 400 ms away: HTTP/1.1 and HTTP/2, direct and through a proxy, 1 to 200 requests per second
 	ALL_DISTANCES=1 $(CARGO) test --workspace --test it -- far_away::distant_providers --nocapture
+
+access: services ## try random actions by all roles on three nodes, with PostgreSQL and Redis outages, for RUNS (30) seeds
+	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- access::sequences --nocapture
 
 batches: services ## a batch of REQUESTS (20000) lines over three nodes, each killed in turn, while people's traffic goes up and down; prints the figures
 	BATCH_LINES=$(or $(REQUESTS),20000) $(CARGO) test --workspace --test it -- batches::nodes::each_line --nocapture

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on stops where it is")]
 
+mod access;
 mod accounts;
 mod alerts;
 mod answer_cache;

@@ -1,0 +1,11 @@
+//! Access control where features meet: identities, delegated keys, sign-outs, IP allow-lists and the route table.
+
+mod allow_lists;
+mod company;
+mod delegation;
+mod identity_providers;
+mod issuer;
+mod linking;
+mod route_table;
+mod sequences;
+mod sign_out;
