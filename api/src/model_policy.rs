@@ -54,6 +54,8 @@ pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
         || caller.regions().is_some()
         || caller.pass.is_some()
         || caller.tenants_of_models().next().is_some()
+        // The request is charged at the requested model's price.
+        || caller.tenants.iter().any(|tenant| tenant.quotas.iter().any(|(kind, _)| kind.is_money()))
         || app.firewall.now().document.as_ref().is_some_and(|document| document.rules.has_model_scopes())
 }
 

@@ -95,6 +95,14 @@ async fn body_fields_cannot_select_a_model_that_the_key_may_not_use() {
         assert_eq!(last_sent().get(field).is_some(), field != "Model", "an unrestricted key can use {field}");
     }
 
+    // A budget would be charged at the price of the requested model.
+    app.client.admin(reqwest::Method::PUT, "/prices/claude", Some(&json!({"free": true}))).await.unwrap();
+    let budgeted = crate::rig::client_with(&app, json!({"name": "budgeted", "budget_nano_usd": 1_000_000_000})).await;
+    let mut body = chat_body("claude", "hi", 5);
+    body["fallbacks"] = json!(["other"]);
+    let reply = post(&budgeted, "/v1/messages", &body).await;
+    assert_eq!((reply.status, reply.header("x-tokligence-left-out")), (200, "fallbacks"));
+
     let with_advisor = async |model: &str| {
         let mut body = chat_body("claude", EMAIL, 5);
         body["tools"] = json!([{"type": "advisor_20260301", "name": "advisor", "model": model}]);
